@@ -3,6 +3,7 @@
 //!
 //! The futures make progress on the SDK's own thread, which never touches Python. Tested by `tests/test_signals.py`.
 
+use std::cell::Cell;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::pin::Pin;
@@ -26,9 +27,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Whether the process is ending.
 static ENDS: AtomicBool = AtomicBool::new(false);
 
+thread_local! {
+    /// Whether this thread closes the clients at exit. In a `multiprocessing` child it need not be the main thread.
+    static CLOSES: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Notes that the process is ending. Only daemon threads are left then, and none of them may ask for the interpreter
 /// any more: while the interpreter ends, it would end the thread in the middle of our code, which crashes the process.
 pub(crate) fn note_end() {
+    CLOSES.set(true);
     ENDS.store(true, Ordering::SeqCst);
 }
 
@@ -75,7 +82,7 @@ where
                 Some((reads, _)) => Line::wait(reads),
                 None => std::thread::park_timeout(LOOK_EVERY),
             }
-            if line.is_none() && has_ended() {
+            if line.is_none() && has_ended() && !CLOSES.get() {
                 stand_still();
             }
             polled

@@ -159,6 +159,52 @@ def test_the_end_of_a_process_gives_everything_back(stage: Stage, client: sluice
     client.concurrency("gpu", timeout=10).acquire().release()
 
 
+THREADS = """
+import multiprocessing, sys, threading, sluice
+from concurrent.futures import ThreadPoolExecutor
+
+def work(namespace, inside, connects_late):
+    if connects_late:
+        threading.main_thread().join()
+    client = sluice.Client(namespace=namespace)
+    with client.lock("deploy", timeout=30) as slots:
+        inside.set()
+        threading.main_thread().join()
+        slots.check()
+    assert client.lock("deploy").acquire(timeout=30)  # released at exit
+    print("finished", flush=True)
+
+def target(namespace, connects_late):
+    global executor  # its idle thread must not delay the exit
+    executor = ThreadPoolExecutor()
+    executor.submit(int)
+    inside = threading.Event()
+    threading.Thread(target=work, args=(namespace, inside, connects_late)).start()
+    if not connects_late:
+        inside.wait()
+
+if __name__ == "__main__":
+    child = multiprocessing.get_context(sys.argv[2]).Process(target=target, args=(sys.argv[1], sys.argv[3] == "late"))
+    child.start()
+    child.join()
+"""
+
+
+@pytest.mark.parametrize(("method", "connects"), [("fork", "early"), ("fork", "late"), ("spawn", "early")])
+def test_threads_of_a_child_hold_until_they_finish(stage: Stage, tmp_path: Path, method: str, connects: str) -> None:
+    if not isinstance(stage, Cluster):
+        pytest.skip("embedded limits end with their process")
+    stage.create({}, ("deploy",))
+    program = tmp_path / "threads.py"
+    program.write_text(THREADS)
+    command = [sys.executable, str(program), stage.namespace, method, connects]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * SOON)
+    assert (ended.stdout, ended.stderr) == ("finished\n", "")
+    # The child's lease is 60 s, so only a release frees the lock this soon.
+    with stage.client().lock("deploy", timeout=SOON):
+        pass
+
+
 def test_an_interpreter_that_is_kept_for_longer_than_a_lease(stage: Stage, client: sluice.Client) -> None:
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits need no renewals")
