@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import functools
-import inspect
 import weakref
-from collections.abc import Callable
-from types import FrameType
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from ._options import Options
-from ._sluice import Client, LoopWaker, Pending, Request, Slots, concurrency
+from ._sluice import Client, LoopWaker, Pending, Request, concurrency
 
 T = TypeVar("T")
 
@@ -52,38 +48,6 @@ async def settled(pending: Pending[T]) -> T:
         pending.close()
 
 
-async def entered(request: Request, pending: Pending[Slots], frame: FrameType, own: list[dict[str, Any]]) -> Slots:
-    """The beginning of an `async with` block that has to wait for its slots, some of which it may have itself."""
-    if own:
-        from ._nested import atell
-
-        await atell(request, own)
-    slots = await settled(pending)
-    request._entered(frame, slots)
-    return slots
-
-
 def remade(client: Client | None, names: dict[str, int], options: Options | None) -> Request:
     """A request that comes out of a pickle."""
     return (client.concurrency if client else concurrency)(names, **(options or {}))
-
-
-def decorated(request: Request, function: Callable[..., Any]) -> Callable[..., Any]:
-    """A function that holds the slots while it runs."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{function.__qualname__} is a generator, which runs later: write `with` inside of it")
-    if inspect.iscoroutinefunction(function):
-
-        @functools.wraps(function)
-        async def run_async(*args: Any, **kwargs: Any) -> Any:
-            async with request:
-                return await function(*args, **kwargs)
-
-        return run_async
-
-    @functools.wraps(function)
-    def run(*args: Any, **kwargs: Any) -> Any:
-        with request:
-            return function(*args, **kwargs)
-
-    return run

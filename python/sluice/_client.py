@@ -12,10 +12,10 @@ from . import _embedded, _sluice
 from ._aio import settled
 from ._limits import Limit, Spec, in_a_minute, spec
 from ._lock import Lock
-from ._manager import Locks
-from ._options import Common, Holding, Names, Options, Taking
+from ._manager import Locks, forget_locks
+from ._options import Holding, Names, Options, Taking, Time, for_rate
 from ._pools import World
-from ._sluice import Request, Slots
+from ._sluice import Request, Slots, _warn
 
 
 class Client(_sluice.Client):
@@ -111,13 +111,17 @@ class Client(_sluice.Client):
         for key in [locks] if isinstance(locks, str) else locks:
             self._set_lock(key)
 
-    def close(self, timeout: float = 10.0) -> tuple[str, ...]:
+    def close(self, timeout: Time = 10.0) -> tuple[str, ...]:
         """Ends it, and waits until all slots were given back; the names of claims that are left to their leases."""
-        return self._close(timeout).wait()
+        closing = self._close(timeout)
+        forget_locks(self)
+        return closing.wait()
 
-    async def aclose(self, timeout: float = 10.0) -> tuple[str, ...]:
+    async def aclose(self, timeout: Time = 10.0) -> tuple[str, ...]:
         """The same in asyncio."""
-        return await settled(self._close(timeout))
+        closing = self._close(timeout)
+        forget_locks(self)
+        return await settled(closing)
 
 
 class Worker:
@@ -155,8 +159,8 @@ def _kinds(key: str) -> tuple[str, tuple[bool, ...]]:
 
 
 def _take(client: Client, names: Names, occupy: int, options: Taking, worker: str | None = None) -> Request:
-    common = cast(Common, {name: value for name, value in options.items() if name != "n"})
-    return client.concurrency(names, options.get("n", occupy), _takes=True, _worker=worker, **common)
+    slots, common = for_rate(occupy, options)
+    return client.concurrency(names, slots, _takes=True, _worker=worker, **common)
 
 
 MOST_SPENT = 1_000_000
@@ -173,6 +177,9 @@ def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> lis
         raise TypeError("spent() needs a number, as in spent('llm-tokens', 1143)")
     else:
         spent = dict.fromkeys([names] if isinstance(names, str) else names, n)
+    for key, slots in spent.items():
+        if abs(slots) > MOST_SPENT:
+            _warn(f"spent() counts at most {MOST_SPENT:,} slots of {key} per call; use a larger unit")
     return [(key, max(-MOST_SPENT, min(slots, MOST_SPENT))) for key, slots in spent.items()]
 
 

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Mapping
 from fractions import Fraction
 from typing import Any, NamedTuple, TypeAlias
 from uuid import NAMESPACE_URL, UUID, uuid5
 
+from ._sluice import _warn
+
 _UNITS = {"s": 1, "min": 60, "h": 3600, "d": 86400}
+_LONGEST_PERIOD = 86400
+"""The largest `decay.perSeconds` that a limit can have."""
 
 
 def uid(key: str) -> UUID:
@@ -28,7 +33,7 @@ class Rate(NamedTuple):
         """Reads `5/s`, `300/min`, `10/15s`."""
         found = re.fullmatch(r"(\d+)\s*/\s*(\d*)\s*(s|min|h|d)", text.strip())
         if not found:
-            raise ValueError(f"{text!r} is no rate: write it as 5/s, 300/min or 10/15s")
+            raise ValueError(f"invalid rate {text!r}: expected a value such as 5/s, 300/min or 10/15s")
         return cls(int(found[1]), per=float(int(found[2] or 1) * _UNITS[found[3]]))
 
 
@@ -91,12 +96,32 @@ def spec(what: Spec) -> str:
         decay = what.decay and {"slots": what.decay[0], "perSeconds": what.decay[1]}
         return json.dumps({"slots": what.slots, **({"decay": decay} if decay else {})})
     if isinstance(what, Rate):
-        if what.slots < 1 or what.per <= 0:
-            raise ValueError(f"{what} never gives anything")
-        # Whole slots in whole seconds.
-        back = (Fraction(what.slots) / Fraction(what.per)).limit_denominator(3600)
-        decay = {"slots": max(back.numerator, 1), "perSeconds": back.denominator}
-        return json.dumps({"slots": what.slots, "decay": decay})
+        return json.dumps({"slots": _whole(what.slots), "decay": _decay(what)})
     if isinstance(what, Mapping):
         return json.dumps(dict(what))
-    return json.dumps({"slots": int(what)})
+    return json.dumps({"slots": _whole(what)})
+
+
+def _whole(slots: float) -> int:
+    """Returns a number of slots as an integer, and rejects a fraction."""
+    if not math.isfinite(slots) or slots != int(slots):
+        raise ValueError(
+            f"invalid number of slots {slots!r}: expected a whole number; for a rate, use a string such as '1/2s'"
+        )
+    return int(slots)
+
+
+def _decay(rate: Rate) -> dict[str, int]:
+    """Returns a rate as whole slots in whole seconds."""
+    if rate.slots < 1 or not 0 < rate.per <= rate.slots * _LONGEST_PERIOD:
+        raise ValueError(
+            f"invalid rate {rate}: expected at least one slot, a positive period, and one slot a day or more"
+        )
+    exact = Fraction(rate.slots) / Fraction(rate.per)
+    nearest = exact.limit_denominator(_LONGEST_PERIOD)
+    # The tolerance covers only the error of a float such as 0.1.
+    if not math.isclose(nearest, exact, rel_tol=1e-12):
+        _warn(
+            f"{rate} is rounded to {nearest.numerator}/{nearest.denominator}s; use a period of 1 to 86400 whole seconds"
+        )
+    return {"slots": nearest.numerator, "perSeconds": nearest.denominator}

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import sys
 import threading
-import warnings
 from typing import Any, NamedTuple, TypeAlias
 
 from ._aio import settled
 from ._limits import Limit
-from ._sluice import Request
+from ._sluice import Pending, Request, Slots, _warn
 
 
 class Own(NamedTuple):
@@ -34,15 +33,7 @@ def _is_alone() -> bool:
     return not has_greenlets and all(it.daemon and not isinstance(it, threading._DummyThread) for it in others)
 
 
-def _level() -> int:
-    """How many frames are between `_warn` and the program's own code."""
-    frame, level = sys._getframe(1), 1
-    while frame.f_back and frame.f_globals.get("__name__", "").partition(".")[0] in ("sluice", "contextlib"):
-        frame, level = frame.f_back, level + 1
-    return level
-
-
-def _warn(owns: list[Own], limits: Limits) -> None:
+def _check(owns: list[Own], limits: Limits) -> None:
     sizes = {limit.key: limit.slots for limit in limits if limit}
     for own in owns:
         slots = 1 if own.is_lock else sizes.get(own.key)
@@ -57,7 +48,7 @@ def _warn(owns: list[Own], limits: Limits) -> None:
             why = f"this thread has acquired {share} already: release() that first"
         else:
             continue
-        warnings.warn(f"this waits for {what}, and {why}", RuntimeWarning, stacklevel=_level())
+        _warn(f"this waits for {what}, and {why}")
 
 
 def _limits(owns: list[Own]) -> list[str]:
@@ -67,10 +58,14 @@ def _limits(owns: list[Own]) -> list[str]:
 def tell(request: Request, owns: Owns) -> None:
     """Warns a thread that waits."""
     found = [Own(**own) for own in owns]
-    _warn(found, request._client._look(_limits(found), False).wait())
+    _check(found, request._client._look(_limits(found), False).wait())
 
 
-async def atell(request: Request, owns: Owns) -> None:
-    """The same in asyncio."""
-    found = [Own(**own) for own in owns]
-    _warn(found, await settled(request._client._look(_limits(found), False)))
+async def awarn_and_wait(request: Request, owns: Owns, pending: Pending[Slots]) -> Slots:
+    """Warns a task that is waiting, and then waits for its slots."""
+    try:
+        found = [Own(**own) for own in owns]
+        _check(found, await settled(request._client._look(_limits(found), False)))
+        return await settled(pending)
+    finally:
+        pending.close()

@@ -5,9 +5,10 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
-from typing import Literal, TypeAlias, TypedDict
+from typing import Any, Literal, TypeAlias, TypedDict, cast
 
 from ._limits import Spec
+from ._sluice import _warn
 
 Names: TypeAlias = str | Iterable[str] | Mapping[str, int] | None
 """`"gpu"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`; nothing asks for nothing."""
@@ -52,8 +53,36 @@ class Options(Holding, total=False):
     create: Spec | None
 
 
-def unknown(name: str) -> str:
+def unknown(name: str, call: str = "concurrency", known: Iterable[str] = Options.__annotations__) -> str:
     """The message for a keyword that does not exist, with the one that was probably meant."""
-    near = difflib.get_close_matches(name, Options.__annotations__, n=1)
+    near = difflib.get_close_matches(name, list(known), n=1)
     hint = f". Did you mean '{near[0]}'?" if near else ""
-    return f"concurrency() got an unexpected keyword argument '{name}'{hint}"
+    return f"{call}() got an unexpected keyword argument '{name}'{hint}"
+
+
+def warn_if_unknown(name: str) -> None:
+    """Warns of an unknown keyword whose value is `None`."""
+    if name not in Options.__annotations__ and name != "_worker":
+        _warn(unknown(name))
+
+
+def for_rate(occupy: int, options: Taking) -> tuple[int, Common]:
+    """Returns the number of slots and the options of `rate_limit()`, which holds nothing and so supports fewer."""
+    common: dict[str, Any] = {}
+    for name, value in options.items():
+        if name in Common.__annotations__:
+            common[name] = value
+        elif name in ("lock", "shared") and value:
+            raise TypeError(f"rate_limit() cannot take {name}={value!r}: it holds nothing; use concurrency()")
+        elif name in Options.__annotations__:
+            if value:
+                _warn(f"{name} is ignored because rate_limit() does not support it; remove it, or use concurrency()")
+        elif name != "n":
+            message = unknown(name, "rate_limit", Taking.__annotations__)
+            if value is not None:
+                raise TypeError(message)
+            _warn(message)
+    slots = options.get("n", occupy)
+    if occupy not in (1, slots):
+        _warn("occupy is ignored because n also sets the number of slots; remove one of them")
+    return slots, cast(Common, common)

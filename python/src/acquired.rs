@@ -2,15 +2,15 @@
 //!
 //! Tested by `tests/test_nested.py`.
 
-use std::sync::{Mutex, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use pyo3::prelude::*;
-use sluice::client::{Belief, Token};
+use sluice::client::{self, Belief, Token};
 
-use crate::locked;
-use crate::process::Own;
-use crate::slots::{Held, Slots};
+use crate::held::Held;
+use crate::slots::Slots;
 use crate::wait::this_thread;
+use crate::{locked, push_pruning};
 
 struct Acquired {
     held: Weak<Held>,
@@ -22,12 +22,9 @@ static ACQUIRED: Mutex<Vec<Acquired>> = Mutex::new(Vec::new());
 
 /// Remembers what this thread has acquired.
 pub(crate) fn note(py: Python<'_>, slots: &Slots) -> PyResult<()> {
-    let (held, thread) = (slots.held(), this_thread(py)?);
-    let mut acquired = locked(&ACQUIRED);
-    if acquired.len() == acquired.capacity() {
-        acquired.retain(|it| it.held.strong_count() > 0);
-    }
-    acquired.push(Acquired { held, thread });
+    let (held, thread) = (Arc::downgrade(slots.held()), this_thread(py)?);
+    let is_live = |it: &Acquired| it.held.strong_count() > 0;
+    push_pruning(&mut locked(&ACQUIRED), Acquired { held, thread }, is_live);
     Ok(())
 }
 
@@ -37,10 +34,8 @@ pub(crate) fn by_this_thread(py: Python<'_>) -> PyResult<Vec<Token>> {
     let acquired = locked(&ACQUIRED);
     let ours = acquired.iter().filter(|it| it.thread == thread);
     let tokens = ours.filter_map(|it| {
-        let held = it.held.upgrade()?;
-        let held = locked(&held);
-        let slots = held.as_ref().and_then(Own::get)?;
-        (slots.state() != Belief::Lost).then(|| slots.tokens())
+        let valid = |slots: &client::Slots| (slots.state() != Belief::Lost).then(|| slots.tokens());
+        it.held.upgrade()?.read(valid)?
     });
     Ok(tokens.flatten().collect())
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
 use sluice::api::claim::ClaimIfMissing;
 use sluice::client::{
@@ -15,7 +16,9 @@ use sluice::client::{
 };
 
 use crate::errors::invalid;
-use crate::with;
+use crate::site::warn;
+use crate::spec::template;
+use crate::{time, with};
 
 /// Everything that a request asks for.
 pub(crate) struct Asked {
@@ -30,6 +33,8 @@ pub(crate) struct Options {
     pub(crate) lock: Vec<String>,
     pub(crate) shared: Vec<String>,
     timeout: Option<Duration>,
+    /// Overrides the client's default timeout.
+    waits_indefinitely: bool,
     tries_once: bool,
     max_retries: Option<u32>,
     lease: Option<Duration>,
@@ -52,20 +57,6 @@ pub(crate) struct Named {
     pub(crate) keys: Vec<String>,
     /// With a timeout of 0 it tries once.
     pub(crate) has_no_time: bool,
-}
-
-/// Reads a time in seconds, or a `timedelta`.
-pub(crate) fn seconds(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
-    let seconds: f64 = match value.extract() {
-        Ok(seconds) => seconds,
-        // The value may be a `timedelta`.
-        Err(error) => match value.call_method0("total_seconds") {
-            Ok(seconds) => seconds.extract()?,
-            Err(_) => return Err(error),
-        },
-    };
-    Duration::try_from_secs_f64(seconds)
-        .map_err(|_| invalid(format!("{seconds} is no time to wait or hold")))
 }
 
 /// Reads one text or several.
@@ -115,16 +106,20 @@ impl Options {
         for (name, value) in given {
             let name: String = name.extract()?;
             if value.is_none() {
+                warn_if_unknown(given.py(), &name)?;
                 continue;
             }
             match name.as_str() {
                 "lock" => options.lock = texts(&value)?,
                 "shared" => options.shared = texts(&value)?,
-                "timeout" => options.timeout = Some(seconds(&value)?),
+                "timeout" => {
+                    options.timeout = time::limit("timeout", &value)?;
+                    options.waits_indefinitely = options.timeout.is_none();
+                }
                 "wait" => options.tries_once = !value.is_truthy()?,
                 "max_retries" => options.max_retries = Some(value.extract()?),
-                "lease" => options.lease = Some(seconds(&value)?),
-                "max_hold" => options.max_hold = Some(seconds(&value)?),
+                "lease" => options.lease = Some(time::lease(&value)?),
+                "max_hold" => options.max_hold = time::max_hold(&value)?,
                 "if_missing" => options.if_missing = Some(if_missing(&value)?),
                 "create" => options.create = Some(template(&value)?),
                 "id" => options.id = Some(value.extract()?),
@@ -141,8 +136,19 @@ impl Options {
                 }
             }
         }
+        // A worker's slots exist only in a family.
+        if let (Some(_), Some(template)) = (&options.worker, &mut options.create) {
+            template.per_worker.get_or_insert_default();
+        }
         Ok(options)
     }
+}
+
+/// Warns of a misspelt option whose value is `None`. The request is still what the caller meant, so it is not an error.
+fn warn_if_unknown(py: Python<'_>, name: &str) -> PyResult<()> {
+    static WARN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let warn = WARN.import(py, "sluice._options", "warn_if_unknown")?;
+    warn.call1((name,)).map(drop)
 }
 
 fn if_missing(value: &Bound<'_, PyAny>) -> PyResult<ClaimIfMissing> {
@@ -156,27 +162,61 @@ fn if_missing(value: &Bound<'_, PyAny>) -> PyResult<ClaimIfMissing> {
     }
 }
 
-/// Reads the spec of a limit, in the form that `sluice._limits.spec` writes.
-pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
-    let limits = value.py().import("sluice._limits")?;
-    let text: String = limits.call_method1("spec", (value,))?.extract()?;
-    serde_json::from_str(&text).map_err(invalid)
-}
-
 /// The options of requests that set none.
 static NOTHING_MORE: LazyLock<Options> = LazyLock::new(Options::default);
 
 impl Asked {
     pub(crate) fn read(
+        py: Python<'_>,
         names: Option<&Bound<'_, PyAny>>,
         occupy: i64,
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
         let occupy = count(occupy)?;
-        Ok(Self {
+        let asked = Self {
             slots: names.map_or(Ok(Vec::new()), |names| wanted(names, occupy))?,
             options: options.map(Options::read).transpose()?.map(Box::new),
-        })
+        };
+        if occupy != 1 || asked.options.is_some() {
+            let is_mapping = names.is_some_and(|names| names.cast::<PyMapping>().is_ok());
+            for message in asked.ignored(occupy, is_mapping) {
+                warn(py, message)?;
+            }
+        }
+        Ok(asked)
+    }
+
+    /// Returns a message for each option that has no effect together with the others.
+    fn ignored(&self, occupy: u32, is_mapping: bool) -> impl Iterator<Item = &'static str> {
+        let options = self.options();
+        let has_locks = !options.lock.is_empty() || !options.shared.is_empty();
+        let has_only_locks = has_locks && self.slots.is_empty();
+        let has_time =
+            options.waits_indefinitely || options.timeout.is_some_and(|it| !it.is_zero());
+        let checks = [
+            (
+                occupy != 1 && is_mapping && self.slots.iter().any(|it| it.1 != occupy),
+                "occupy is ignored because the mapping sets the slots of each limit; remove it",
+            ),
+            (
+                occupy != 1 && has_only_locks,
+                "occupy is ignored because a lock has no slots; remove it",
+            ),
+            (
+                options.create.is_some() && has_only_locks,
+                "create is ignored because it creates only limits; create the lock with `sluice create lock/NAME`",
+            ),
+            (
+                options.tries_once && has_time,
+                "timeout is ignored because wait=False tries only once; remove one of them",
+            ),
+            (
+                options.tries_once && options.max_retries.is_some_and(|it| it > 0),
+                "max_retries is ignored because wait=False tries only once; remove one of them",
+            ),
+        ];
+        let ignored = checks.into_iter().filter(|(applies, _)| *applies);
+        ignored.map(|(_, message)| message)
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -253,6 +293,9 @@ impl Asked {
             Request::only_latest,
         );
         request = with(request, why, Request::explain);
+        if options.waits_indefinitely {
+            request = request.no_timeout();
+        }
         if options.own_claim {
             request = request.own_claim();
         }
@@ -280,7 +323,9 @@ impl Asked {
             request = request.slots(key.as_str(), *slots);
         }
         request = with(request, options.if_missing, RateLimit::if_missing);
-        request = with(request, options.timeout, RateLimit::timeout);
+        // A rate limit cannot unset the client's default timeout.
+        let longest = options.waits_indefinitely.then_some(time::LONGEST);
+        request = with(request, options.timeout.or(longest), RateLimit::timeout);
         request = with(request, options.max_retries, RateLimit::max_retries);
         request = with(request, options.holder.as_deref(), RateLimit::holder);
         request = with(request, options.priority, RateLimit::priority);

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
@@ -12,7 +11,6 @@ use sluice::api::key::QualifiedKey;
 use sluice::client::store::{Store as _, StoreError};
 use sluice::client::{self, ClaimRef, Embedded, EmbeddedError, Limits};
 
-use crate::asked::{seconds, template};
 use crate::connection::{Connection, close, remember};
 use crate::errors::{exception, invalid, not_connected, refused};
 use crate::locks::Locks;
@@ -21,9 +19,11 @@ use crate::pending::{Pending, pending};
 use crate::process::Own;
 use crate::request::Request;
 use crate::seen::seen;
+use crate::site::Site;
 use crate::slots::Slots;
+use crate::spec::template;
 use crate::wait::wait;
-use crate::{locked, logs};
+use crate::{locked, logs, time};
 
 /// A client: of the cluster, or of limits inside this process.
 #[pyclass(frozen, subclass, weakref, module = "sluice._sluice", name = "Client")]
@@ -139,8 +139,8 @@ impl Client {
                 kubeconfig,
                 context,
                 holder,
-                timeout: timeout.map(seconds).transpose()?,
-                lease: lease.map(seconds).transpose()?,
+                timeout: timeout.map_or(Ok(None), |it| time::limit("timeout", it))?,
+                lease: lease.map(time::lease).transpose()?,
                 pod,
             },
             connection: Arc::default(),
@@ -163,7 +163,7 @@ impl Client {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Request> {
         let client = Some(slf.as_unbound().clone_ref(slf.py()));
-        Request::new(client, names, occupy, options)
+        Request::new(slf.py(), client, names, occupy, options)
     }
 
     /// Notes how much more of these limits calls have used than was taken for them. Neither connects nor waits.
@@ -172,6 +172,7 @@ impl Client {
             let checked = QualifiedKey::check(key);
             checked.map_err(|why| exception(py, "Denied", format!("limit {key:?}: {why}")))?;
         }
+        logs::look(py)?;
         let mut connection = locked(&self.connection);
         for (key, slots) in spent {
             connection.spent(key, slots);
@@ -235,8 +236,9 @@ impl Client {
             .map_err(|error| invalid(format!("this is no text of Slots.detach: {error}")))?;
         let client = self.with(py, Clone::clone)?;
         let resumed = async move { client.resume(claim).await };
+        let site = Site::of_application(py);
         Ok(pending(resumed, |py, resumed| match resumed {
-            Ok(slots) => Ok(Py::new(py, Slots::new(slots))?.into_any()),
+            Ok(slots) => Ok(Py::new(py, Slots::acquired_at(slots, site))?.into_any()),
             Err(error) => Err(refused(py, error.into())),
         }))
     }
@@ -255,8 +257,10 @@ impl Client {
     }
 
     /// Closes it; the names of claims that are left to their leases.
-    fn _close(&self, within: f64) -> Pending {
-        let within = Duration::try_from_secs_f64(within).unwrap_or_default();
+    fn _close(&self, within: &Bound<'_, PyAny>) -> PyResult<Pending> {
+        // A deadline that has passed gives a negative timeout. `clamp` preserves NaN, which is rejected.
+        let within = time::seconds(within)?.clamp(0.0, f64::INFINITY);
+        let within = time::bounded("timeout", within)?.unwrap_or(time::LONGEST);
         self.was_closed.store(true, Ordering::Relaxed);
         let client = close(&self.connection);
         let closed = async move {
@@ -265,12 +269,12 @@ impl Client {
                 None => client::DrainReport::default(),
             }
         };
-        pending(closed, |py, report| {
+        Ok(pending(closed, |py, report| {
             logs::end(py);
             let left = report.held.into_iter().chain(report.unreleased);
             let left: Vec<String> = left.collect();
             Ok(PyTuple::new(py, left)?.into_any().unbind())
-        })
+        }))
     }
 
     /// What its requests say of their holder, if they say nothing else.

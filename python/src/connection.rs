@@ -58,6 +58,8 @@ impl Connection {
                 if let Some(early) = early {
                     let owed = early.entry(limit).or_default();
                     *owed = owed.saturating_add(slots);
+                } else {
+                    tracing::warn!(target: "sluice::python", "spent() is ignored: more than {EARLY_MAX} limits before the first request");
                 }
             }
             Self::Closed => {}

@@ -1,188 +1,172 @@
-//! Remembers which `with` block holds which slots. Threads, tasks and generators may enter one request many times at
-//! once, and Python does not say which entry the end of a block belongs to. The frame of the `with` statement does: it
-//! is the same at the begin and the end, and no two running blocks share a frame.
+//! Registry of open blocks and acquired locks. An entry lasts until it is released, whatever the garbage collector does.
 //!
-//! `ExitStack` enters and leaves from frames of its own. For these, the newest entry of the same thread and task
-//! counts.
+//! An entry refers to no frame, task or generator, so it never keeps a suspended block alive. A block normally finds its
+//! entry by the ID that `exit` assigns. `Lock.release()` and direct calls of `__exit__` have no ID, and search by caller.
+//! Tested by `tests/test_blocks.py` and `tests/test_model.py`.
 
-use std::collections::{HashMap, hash_map};
-use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 
-use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::sync::PyOnceLock;
 use sluice::client::Token;
 
 use crate::locked;
+use crate::site::{caller_of, frame};
 use crate::slots::Slots;
 use crate::wait::this_thread;
 use crate::watch::{Watch, current_task};
 
-/// One entered block.
+/// One open block, or one `Lock.acquire()`.
 pub(crate) struct Entry {
     pub(crate) slots: Py<Slots>,
     pub(crate) watch: Option<Arc<Watch>>,
-    request: usize,
-    thread: u64,
-    number: u64,
-    /// Kept alive, so that no other frame gets its address.
-    _frame: Py<PyAny>,
+    /// The request or lock that was entered. Kept alive, so that no other object gets its address.
+    pub(crate) owner: Py<PyAny>,
+    /// Address of the frame that runs the `with` statement, if there is one.
+    pub(crate) frame: Option<usize>,
+    /// The task or thread that entered, if others may release the entry.
+    pub(crate) caller: Option<u64>,
+    /// Whether an exit stack will release the entry by its ID. A release without an ID prefers other entries.
+    pub(crate) is_reserved: bool,
+    /// Whether the entry ends when its `__exit__` method is destroyed without being called.
+    pub(crate) is_scoped: bool,
 }
 
-/// All entered blocks of one frame.
-struct Blocks {
-    innermost: Entry,
-    outer: Vec<Entry>,
+/// A way to find entries.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Frame(usize),
+    Owner {
+        owner: usize,
+        is_reserved: bool,
+        caller: Option<u64>,
+    },
 }
 
-/// Hashes the address of a frame. No user chooses the addresses, so a simple hash is safe. Their lowest bits are
-/// always the same.
-#[derive(Default)]
-struct OfAddress(u64);
+struct Registry {
+    entries: BTreeMap<u64, Entry>,
+    index: BTreeSet<(Key, u64)>,
+}
 
-impl Hasher for OfAddress {
-    fn finish(&self) -> u64 {
-        self.0
+/// Never locked while Python runs, so that it is free when the process forks. Dropping an entry can run Python.
+static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
+    entries: BTreeMap::new(),
+    index: BTreeSet::new(),
+});
+
+impl Entry {
+    fn keys(&self) -> impl Iterator<Item = Key> + use<> {
+        let owner = self.owner.as_ptr().addr();
+        let is_reserved = self.is_reserved;
+        let key = |caller| Key::Owner {
+            owner,
+            is_reserved,
+            caller,
+        };
+        let keys = [
+            self.frame.map(Key::Frame),
+            self.caller.map(|_| key(None)),
+            self.caller.map(|caller| key(Some(caller))),
+        ];
+        keys.into_iter().flatten()
+    }
+}
+
+impl Registry {
+    /// Returns the IDs under a key, oldest first.
+    fn ids(&self, key: Key) -> impl DoubleEndedIterator<Item = u64> {
+        self.index.range((key, 0)..=(key, u64::MAX)).map(|it| it.1)
     }
 
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
+    /// Removes the caller's newest entry, or else the oldest entry of any caller.
+    fn remove_for(&mut self, owner: usize, caller: u64, is_reserved: bool) -> Option<Entry> {
+        let key = |caller| Key::Owner {
+            owner,
+            is_reserved,
+            caller,
+        };
+        let own = self.ids(key(Some(caller))).next_back();
+        let id = own.or_else(|| self.ids(key(None)).next())?;
+        self.remove_if(id, |_| true)
+    }
+
+    fn remove_if(&mut self, id: u64, is_wanted: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
+        self.entries.get(&id).filter(|entry| is_wanted(entry))?;
+        let entry = self.entries.remove(&id)?;
+        for key in entry.keys() {
+            self.index.remove(&(key, id));
         }
-    }
-
-    fn write_usize(&mut self, address: usize) {
-        self.0 = (address as u64 >> 4).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        Some(entry)
     }
 }
 
-#[derive(Default)]
-struct Entered {
-    by_frame: HashMap<usize, Blocks, BuildHasherDefault<OfAddress>>,
-    last: u64,
-    /// Address of the frame that entered a block last.
-    newest: usize,
+/// Identifies the running asyncio task, or else the thread or greenlet.
+pub(crate) fn caller(py: Python<'_>) -> PyResult<u64> {
+    match current_task(py)? {
+        Some(task) => Ok(task.as_ptr().addr() as u64),
+        None => this_thread(py),
+    }
 }
 
-/// Never locked while Python runs, so that it is free when the process forks.
-static ENTERED: LazyLock<Mutex<Entered>> = LazyLock::new(Mutex::default);
-
-/// The frame of the Python code that made this call.
-pub(crate) fn frame(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
-    static FRAME: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    FRAME.import(py, "sys", "_getframe")?.call0()
+/// Registers an entry under an unused ID.
+pub(crate) fn insert(id: u64, entry: Entry) {
+    let mut registry = locked(&REGISTRY);
+    registry.index.extend(entry.keys().map(|key| (key, id)));
+    registry.entries.insert(id, entry);
 }
 
-/// Remembers what a block holds that has just begun in this frame.
-pub(crate) fn enter(
-    request: usize,
-    frame: Bound<'_, PyAny>,
-    slots: Py<Slots>,
-    watch: Option<Arc<Watch>>,
-) -> PyResult<()> {
-    let (address, thread) = (frame.as_ptr() as usize, this_thread(frame.py())?);
-    let mut entered = locked(&ENTERED);
-    entered.last += 1;
-    entered.newest = address;
-    let entry = Entry {
-        slots,
-        watch,
-        request,
-        thread,
-        number: entered.last,
-        _frame: frame.unbind(),
+/// Removes and returns the entry with this ID, if it matches.
+pub(crate) fn remove_if(id: u64, is_wanted: impl FnOnce(&Entry) -> bool) -> Option<Entry> {
+    locked(&REGISTRY).remove_if(id, is_wanted)
+}
+
+/// Returns whether a lock has an entry.
+pub(crate) fn has_entry(owner: &Bound<'_, PyAny>) -> bool {
+    let key = Key::Owner {
+        owner: owner.as_ptr().addr(),
+        is_reserved: false,
+        caller: None,
     };
-    match entered.by_frame.entry(address) {
-        hash_map::Entry::Vacant(place) => {
-            place.insert(Blocks {
-                innermost: entry,
-                outer: Vec::new(),
-            });
-        }
-        hash_map::Entry::Occupied(mut blocks) => {
-            let blocks = blocks.get_mut();
-            let outer = std::mem::replace(&mut blocks.innermost, entry);
-            blocks.outer.push(outer);
-        }
-    }
-    Ok(())
+    locked(&REGISTRY).ids(key).next().is_some()
 }
 
-/// Removes and returns the entry of the block that ends in the calling frame. If there is only one entry in all, it is
-/// that one.
-pub(crate) fn leave(py: Python<'_>, request: usize) -> PyResult<Option<Entry>> {
-    if let Some(entry) = locked(&ENTERED).take_only(request) {
-        return Ok(Some(entry));
-    }
-    leave_in(&frame(py)?, request)
-}
-
-/// Removes and returns the entry of the block that ends in this frame.
-pub(crate) fn leave_in(frame: &Bound<'_, PyAny>, request: usize) -> PyResult<Option<Entry>> {
-    let (py, address) = (frame.py(), frame.as_ptr() as usize);
-    if let Some(entry) = locked(&ENTERED).take(address, request) {
-        return Ok(Some(entry));
-    }
-    let (thread, task) = (this_thread(py)?, current_task(py)?);
-    let is_ours = |entry: &&Entry| {
-        let watch = entry.watch.as_ref();
-        entry.request == request
-            && entry.thread == thread
-            && watch.is_none_or(|watch| watch.is_of(task.as_ref()))
+/// Removes the entry that a release without an ID refers to, and passes it to `release`.
+///
+/// This is the caller's newest entry, so that a thread whose lock was lost does not release the next thread's lock.
+/// Otherwise it is the oldest entry of another caller, or else that of an enclosing `with` statement or exit stack.
+pub(crate) fn release_any<T>(
+    owner: &Bound<'_, PyAny>,
+    release: impl FnOnce(Option<Entry>) -> PyResult<T>,
+) -> PyResult<T> {
+    // Identifying the caller runs Python code. If a signal handler raises there, its exception waits for the release.
+    let (caller, interrupt) = match caller(owner.py()) {
+        Ok(caller) => (caller, None),
+        Err(interrupt) => (caller(owner.py())?, Some(interrupt)),
     };
-    let mut entered = locked(&ENTERED);
-    let newest = entered.by_frame.iter().filter_map(|(address, blocks)| {
-        let all = blocks.outer.iter().chain([&blocks.innermost]);
-        let newest = all.filter(is_ours).map(|entry| entry.number).max()?;
-        Some((newest, *address))
+    let address = owner.as_ptr().addr();
+    let remove = |is_reserved| locked(&REGISTRY).remove_for(address, caller, is_reserved);
+    let entry = remove(false).or_else(|| {
+        let mut ids = enclosing(owner.py()).into_iter();
+        ids.find_map(|id| remove_if(id, |entry| entry.owner.is(owner)))
     });
-    let newest = newest.max();
-    Ok(newest.and_then(|(_, address)| entered.take(address, request)))
+    let released = release(entry.or_else(|| remove(true)));
+    interrupt.map_or(released, Err)
 }
 
-/// What the blocks around this frame hold: those of its callers, so they belong to the same thread or task.
-pub(crate) fn around(frame: &Bound<'_, PyAny>) -> PyResult<Vec<Token>> {
-    let (py, mut held) = (frame.py(), Vec::new());
-    let mut frame = frame.clone();
-    while !frame.is_none() {
-        if let Some(blocks) = locked(&ENTERED).by_frame.get(&(frame.as_ptr() as usize)) {
-            let all = blocks.outer.iter().chain([&blocks.innermost]);
-            held.extend(all.map(|entry| entry.slots.clone_ref(py)));
-        }
-        frame = frame.getattr(intern!(py, "f_back"))?;
+/// Returns the IDs of the `with` statements that enclose this call, innermost first.
+fn enclosing(py: Python<'_>) -> Vec<u64> {
+    let mut ids = Vec::new();
+    for frame in std::iter::successors(frame(py), caller_of) {
+        let key = Key::Frame(frame.as_ptr().addr());
+        ids.extend(locked(&REGISTRY).ids(key).rev());
     }
-    Ok(held.iter().flat_map(|slots| slots.get().tokens()).collect())
+    ids
 }
 
-impl Entered {
-    /// Removes and returns the only entry there is, if it belongs to this request.
-    fn take_only(&mut self, request: usize) -> Option<Entry> {
-        if self.by_frame.len() != 1 {
-            return None;
-        }
-        let blocks = self.by_frame.get(&self.newest)?;
-        if !blocks.outer.is_empty() || blocks.innermost.request != request {
-            return None;
-        }
-        self.by_frame.remove(&self.newest).map(|it| it.innermost)
-    }
-
-    /// Removes and returns the innermost entry of a frame for a request.
-    fn take(&mut self, address: usize, request: usize) -> Option<Entry> {
-        let mut blocks = self.by_frame.remove(&address)?;
-        if blocks.innermost.request == request {
-            if let Some(next) = blocks.outer.pop() {
-                let innermost = next;
-                let outer = blocks.outer;
-                self.by_frame.insert(address, Blocks { innermost, outer });
-            }
-            return Some(blocks.innermost);
-        }
-        // `with` blocks end in order, but a block that an `ExitStack` has entered may end between them.
-        let place = blocks.outer.iter().rposition(|it| it.request == request);
-        let found = place.map(|place| blocks.outer.remove(place));
-        self.by_frame.insert(address, blocks);
-        found
-    }
+/// Returns the grants of the `with` statements that enclose this call.
+pub(crate) fn around(py: Python<'_>) -> Vec<Token> {
+    let ids = enclosing(py);
+    let registry = locked(&REGISTRY);
+    let entries = ids.iter().filter_map(|id| registry.entries.get(id));
+    entries.flat_map(|it| it.slots.get().tokens()).collect()
 }

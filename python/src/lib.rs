@@ -6,11 +6,15 @@
 //! | `client`, `options` | [`client::Client`]: connects on first use |
 //! | `current` | the client of the module's functions |
 //! | `connection` | all connections, for forks and for the end of the process |
-//! | `asked` | what a request says, from Python to the SDK |
+//! | `asked`, `spec`, `time` | parses a request's options, limit specs and durations |
 //! | `request` | a request: used in `with`, `async with`, as a decorator, or with `acquire()` |
-//! | `entered` | which block holds which slots, if one request is entered many times |
+//! | `lock` | the native part of `sluice.Lock` |
+//! | `exit` | pairs each `__enter__` with its `__exit__` |
+//! | `entered` | registry of open blocks and acquired locks |
+//! | `guard` | a signal-safe `__exit__` for context managers written in Python |
 //! | `acquired` | what a thread holds without a block |
-//! | `slots` | slots that are held |
+//! | `slots`, `held` | slots that are held; their release on garbage collection |
+//! | `site` | the application's line, for warnings |
 //! | `wait` | blocks a thread; Ctrl-C ends the wait |
 //! | `green` | blocks a greenlet of gevent |
 //! | `pending` | lets an event loop wait |
@@ -31,7 +35,11 @@ mod connection;
 mod current;
 mod entered;
 mod errors;
+mod exit;
 mod green;
+mod guard;
+mod held;
+mod lock;
 mod locks;
 mod logs;
 mod options;
@@ -40,7 +48,10 @@ mod process;
 mod ready;
 mod request;
 mod seen;
+mod site;
 mod slots;
+mod spec;
+mod time;
 mod wait;
 mod watch;
 
@@ -52,6 +63,15 @@ use pyo3::types::PyDict;
 /// Locks the mutex, even if a thread panicked while it held the lock.
 fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Appends to a list, and removes its stale items when it is full. Takes amortised constant time.
+fn push_pruning<T>(list: &mut Vec<T>, item: T, is_live: impl FnMut(&T) -> bool) {
+    if list.len() == list.capacity() {
+        list.retain(is_live);
+        list.reserve(list.len());
+    }
+    list.push(item);
 }
 
 /// Passes a value to a builder, if there is one.
@@ -69,7 +89,7 @@ fn with<B, T>(builder: B, given: Option<T>, say: impl FnOnce(B, T) -> B) -> B {
 /// names: `"gpu"`, `["gpu", "db"]` or `{"gpu": 2}`
 /// occupy: how many slots of each name
 /// lock, shared: locks that are taken together with the slots, exclusively or with others
-/// timeout: longest wait, in seconds or as a timedelta; then `AcquireTimeout`
+/// timeout: longest wait, in seconds or as a timedelta; then `AcquireTimeout`. `math.inf` waits indefinitely
 /// wait: with False it tries once; then `NotFree`
 /// max_retries: tries so many times again with pauses, in place of queueing
 /// if_missing: for a limit that does not exist: "deny" is an error, "wait" for it, "ignore" it
@@ -87,11 +107,12 @@ fn with<B, T>(builder: B, given: Option<T>, say: impl FnOnce(B, T) -> B) -> B {
                   lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False)"
 )]
 fn concurrency(
+    py: Python<'_>,
     names: Option<&Bound<'_, PyAny>>,
     occupy: i64,
     options: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<request::Request> {
-    request::Request::new(None, names, occupy, options)
+    request::Request::new(py, None, names, occupy, options)
 }
 
 /// The key that is most like a name, as in `db-writes` for `DB_writes`.
@@ -106,12 +127,15 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<client::Client>()?;
     module.add_class::<request::Request>()?;
+    module.add_class::<lock::LockBase>()?;
+    module.add_class::<guard::Guard>()?;
     module.add_class::<slots::Slots>()?;
     module.add_class::<pending::Pending>()?;
     module.add_class::<pending::LoopWaker>()?;
     module.add_class::<locks::Locks>()?;
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
+    module.add_function(wrap_pyfunction!(site::warn, module)?)?;
     module.add_function(wrap_pyfunction!(current::_use, module)?)?;
     module.add_function(wrap_pyfunction!(current::_current, module)?)?;
     module.add_function(wrap_pyfunction!(connection::_after_fork, module)?)?;

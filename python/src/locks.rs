@@ -6,18 +6,18 @@ use pyo3::prelude::*;
 use sluice::api::LockSpec;
 use sluice::client::{self, LockError, LockManager as _};
 
-use crate::asked::seconds;
 use crate::errors::{exception, of_lock};
 use crate::pending::{Pending, pending};
 use crate::process::Own;
+use crate::time::limit;
 
 /// A lock manager of the SDK.
 #[pyclass(frozen, module = "sluice._sluice", name = "LockManager")]
 pub(crate) struct Locks(Own<client::Locks>);
 
-/// Reads a time in seconds, or `None`.
-fn time(value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Duration>> {
-    value.map(seconds).transpose()
+/// Parses the option `name`. Returns `None` for no limit.
+fn time(name: &str, value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Duration>> {
+    value.map_or(Ok(None), |value| limit(name, value))
 }
 
 impl Locks {
@@ -63,7 +63,7 @@ impl Locks {
         timeout: Option<&Bound<'_, PyAny>>,
         hold: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Pending> {
-        let (timeout, hold) = (time(timeout)?, time(hold)?);
+        let (timeout, hold) = (time("timeout", timeout)?, time("hold", hold)?);
         let acquire =
             |locks: client::Locks| async move { locks.acquire(&key, &holder, timeout, hold).await };
         self.ask(py, acquire, truth)
@@ -105,7 +105,7 @@ impl Locks {
         key: String,
         timeout: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Pending> {
-        let timeout = time(timeout)?;
+        let timeout = time("timeout", timeout)?;
         let wait = |locks: client::Locks| async move { locks.wait_for(&key, timeout).await };
         self.ask(py, wait, truth)
     }

@@ -23,10 +23,10 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
-use crate::locked;
 use crate::process::Own;
 use crate::wait::wait;
 use crate::watch::Watch;
+use crate::{locked, push_pruning};
 
 /// Turns the result of a future into an object of Python.
 pub(crate) type Answer = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -171,6 +171,8 @@ pub(crate) struct LoopWaker {
     pipe: Arc<SelfPipe>,
     reads: UnixStream,
     waiting: Mutex<HashMap<u64, Waiting>>,
+    /// Results whose tasks have not resumed yet. They may contain slots, and the loop may be closed first.
+    ready: Mutex<Vec<Weak<Mutex<Own<Stage>>>>>,
     last: AtomicU64,
 }
 
@@ -199,9 +201,22 @@ impl LoopWaker {
     pub(crate) fn watch(&self, py: Python<'_>, watch: &Arc<Watch>) -> PyResult<()> {
         let (id, waker) = self.waker();
         if !watch.begin(py, waker)? {
-            locked(&self.waiting).insert(id, Waiting::Block(Arc::downgrade(watch)));
+            let mut waiting = locked(&self.waiting);
+            // A block that ends normally sends no wake, so its item is removed when the map is full.
+            if waiting.len() == waiting.capacity() {
+                waiting.retain(|_, it| !matches!(it, Waiting::Block(it) if it.strong_count() == 0));
+                let live = waiting.len();
+                waiting.reserve(live);
+            }
+            waiting.insert(id, Waiting::Block(Arc::downgrade(watch)));
         }
         Ok(())
+    }
+}
+
+impl Drop for LoopWaker {
+    fn drop(&mut self) {
+        self.__clear__();
     }
 }
 
@@ -217,6 +232,7 @@ impl LoopWaker {
             pipe: Arc::new(SelfPipe { writes, woken }),
             reads,
             waiting: Mutex::default(),
+            ready: Mutex::default(),
             last: AtomicU64::new(0),
         })
     }
@@ -244,7 +260,11 @@ impl LoopWaker {
                 },
             };
             match waiting {
-                Waiting::Future(future, _) if is_ready => settle(future.bind(py))?,
+                Waiting::Future(future, stage) if is_ready => {
+                    let is_live = |stage: &Weak<_>| stage.strong_count() > 0;
+                    push_pruning(&mut locked(&self.ready), stage, is_live);
+                    settle(future.bind(py))?;
+                }
                 waiting if !is_ready => drop(locked(&self.waiting).insert(id, waiting)),
                 _ => {}
             }
@@ -263,9 +283,22 @@ impl LoopWaker {
         Ok(())
     }
 
+    /// The loop is closed or unreachable. Its tasks may still be referenced, but can never resume.
     fn __clear__(&self) {
         let waiting = std::mem::take(&mut *locked(&self.waiting));
-        drop(waiting);
+        let (mut stages, mut watches) = (std::mem::take(&mut *locked(&self.ready)), Vec::new());
+        for waiting in waiting.into_values() {
+            match waiting {
+                Waiting::Future(_, stage) => stages.push(stage),
+                Waiting::Block(watch) => watches.push(watch),
+            }
+        }
+        for stage in stages.iter().filter_map(Weak::upgrade) {
+            Pending(stage).replace(Stage::Over);
+        }
+        for watch in watches.iter().filter_map(Weak::upgrade) {
+            watch.loop_closed();
+        }
     }
 }
 

@@ -3,9 +3,7 @@
 use std::pin::Pin;
 use std::task::Poll;
 
-use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{self, Explanation, Token};
 
@@ -13,14 +11,15 @@ use crate::acquired::{by_this_thread, note as note_acquired};
 use crate::asked::{Acquired, Acquiring, Asked, Named};
 use crate::client::Client;
 use crate::current::current;
-use crate::entered::{Entry, around, enter, frame, leave, leave_in};
+use crate::entered::around;
 use crate::errors::not_granted;
+use crate::exit::{Entering, ExitDescriptor};
 use crate::logs;
 use crate::pending::{Pending, pending, settled};
-use crate::ready::{Done, done, given};
+use crate::ready::given;
+use crate::site::Site;
 use crate::slots::Slots;
 use crate::wait::{poll_once, wait};
-use crate::watch::note;
 
 /// A request for slots and locks: all of it, or nothing.
 #[pyclass(frozen, module = "sluice")]
@@ -46,6 +45,7 @@ struct Overlap {
 
 impl Request {
     pub(crate) fn new(
+        py: Python<'_>,
         client: Option<Py<Client>>,
         names: Option<&Bound<'_, PyAny>>,
         occupy: i64,
@@ -53,7 +53,7 @@ impl Request {
     ) -> PyResult<Self> {
         Ok(Self {
             client,
-            asked: Asked::read(names, occupy, options)?,
+            asked: Asked::read(py, names, occupy, options)?,
             given: options.map(|given| given.clone().unbind()),
         })
     }
@@ -71,19 +71,14 @@ impl Request {
         }
     }
 
-    /// Finds what this request waits for and the caller holds itself: in blocks around this frame, which belong to the
-    /// same thread or task, and in `loose` slots without a block.
-    fn of_caller(
-        &self,
-        frame: Option<&Bound<'_, PyAny>>,
-        loose: Vec<Token>,
-    ) -> PyResult<Vec<Overlap>> {
+    /// Finds what this request waits for and the caller holds itself: in enclosing `with` statements, and in
+    /// `loose` slots without a block.
+    fn of_caller(&self, py: Python<'_>, loose: Vec<Token>) -> Vec<Overlap> {
         let mut found: Vec<Overlap> = Vec::new();
         if !self.asked.waits() {
-            return Ok(found);
+            return found;
         }
-        let around = frame.map_or(Ok(Vec::new()), around)?;
-        let around = around.into_iter().map(|token| (token, true));
+        let around = around(py).into_iter().map(|token| (token, true));
         for (token, is_around) in around.chain(loose.into_iter().map(|token| (token, false))) {
             let Some(asked) = self.asked.asks_for(&token) else {
                 continue;
@@ -101,20 +96,17 @@ impl Request {
                 }),
             }
         }
-        Ok(found)
+        found
     }
 
     /// Acquires, and blocks the thread meanwhile.
-    fn wait(
-        slf: &Bound<'_, Self>,
-        frame: Option<&Bound<'_, PyAny>>,
-    ) -> PyResult<Option<Py<Slots>>> {
+    fn wait(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let (py, this) = (slf.py(), slf.get());
         let (mut acquiring, why) = this.begin(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
             Poll::Pending => {
-                let own = this.of_caller(frame, by_this_thread(py)?)?;
+                let own = this.of_caller(py, by_this_thread(py)?);
                 if !own.is_empty() {
                     let nested = py.import("sluice._nested")?;
                     nested.call_method1("tell", (slf, own))?;
@@ -125,13 +117,54 @@ impl Request {
         held(py, acquired, || this.asked.named(), why.as_ref())
     }
 
-    /// Makes a [`Pending`] that gives the acquired slots.
-    fn pending(&self, acquiring: Acquiring, why: Option<Explanation>) -> Pending {
+    /// Returns a [`Pending`] for the acquired slots. `hand_over` is called just before they are returned.
+    fn pending(
+        &self,
+        acquiring: Acquiring,
+        why: Option<Explanation>,
+        hand_over: impl FnOnce(&Bound<'_, Slots>) -> PyResult<()> + Send + 'static,
+    ) -> Pending {
         let named = self.asked.named();
         pending(acquiring, move |py, acquired| {
-            let held = held(py, acquired, || named, why.as_ref())?;
-            Ok(held.map_or_else(|| py.None(), Py::into_any))
+            let Some(slots) = held(py, acquired, || named, why.as_ref())? else {
+                return Ok(py.None());
+            };
+            hand_over(slots.bind(py))?;
+            Ok(slots.into_any())
         })
+    }
+
+    /// Implements `__enter__` for requests and locks.
+    pub(crate) fn enter(slf: &Bound<'_, Self>, entering: &Entering) -> PyResult<Option<Py<Slots>>> {
+        let slots = Self::wait(slf)?;
+        if let Some(slots) = &slots {
+            entering.register_blocking(slots.bind(slf.py()))?;
+        }
+        Ok(slots)
+    }
+
+    /// Implements `__aenter__` for requests and locks.
+    pub(crate) fn enter_async<'py>(
+        slf: &Bound<'py, Self>,
+        entering: Entering,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let (py, this) = (slf.py(), slf.get());
+        let (mut acquiring, why) = this.begin(py)?;
+        let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
+            let own = this.of_caller(py, Vec::new());
+            let pending = this.pending(acquiring, why, move |slots| entering.register(slots));
+            return match own.is_empty() {
+                true => settled(py, pending),
+                false => py
+                    .import("sluice._nested")?
+                    .call_method1("awarn_and_wait", (slf, own, pending)),
+            };
+        };
+        let slots = held(py, acquired, || this.asked.named(), why.as_ref())?;
+        if let Some(slots) = &slots {
+            entering.register(slots.bind(py))?;
+        }
+        given(py, slots)
     }
 }
 
@@ -151,93 +184,24 @@ fn held(
     }
 }
 
-/// Ends a block, with its error or `None`.
-fn end(entry: Option<Entry>, error: &Bound<'_, PyAny>) -> PyResult<()> {
-    match entry {
-        Some(entry) => entry.slots.get().end_block(entry.watch.as_deref(), error),
-        None => Ok(()),
-    }
-}
-
 #[pymethods]
 impl Request {
     fn __enter__(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        Self::_enter(slf, frame(slf.py())?)
+        Self::enter(slf, &Entering::block(slf, false))
     }
 
-    #[pyo3(signature = (_kind, error, _traceback))]
-    fn __exit__(
-        slf: &Bound<'_, Self>,
-        _kind: &Bound<'_, PyAny>,
-        error: &Bound<'_, PyAny>,
-        _traceback: &Bound<'_, PyAny>,
-    ) -> PyResult<()> {
-        end(leave(slf.py(), slf.as_ptr() as usize)?, error)
+    #[classattr]
+    fn __exit__() -> ExitDescriptor {
+        ExitDescriptor { is_async: false }
     }
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        Self::_aenter(slf, frame(slf.py())?)
+        Self::enter_async(slf, Entering::block(slf, true))
     }
 
-    #[pyo3(signature = (_kind, error, _traceback))]
-    fn __aexit__<'py>(
-        slf: &Bound<'py, Self>,
-        _kind: &Bound<'py, PyAny>,
-        error: &Bound<'py, PyAny>,
-        _traceback: &Bound<'py, PyAny>,
-    ) -> PyResult<Py<Done>> {
-        Self::__exit__(slf, _kind, error, _traceback)?;
-        done(slf.py())
-    }
-
-    /// Begins a block in this frame.
-    fn _enter(slf: &Bound<'_, Self>, frame: Bound<'_, PyAny>) -> PyResult<Option<Py<Slots>>> {
-        let slots = Self::wait(slf, Some(&frame))?;
-        if let Some(slots) = &slots {
-            let slots = slots.clone_ref(slf.py());
-            enter(slf.as_ptr() as usize, frame, slots, None)?;
-        }
-        Ok(slots)
-    }
-
-    /// Begins a block of `async with` in this frame: something to await.
-    fn _aenter<'py>(
-        slf: &Bound<'py, Self>,
-        frame: Bound<'py, PyAny>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let (py, this) = (slf.py(), slf.get());
-        let (mut acquiring, why) = this.begin(py)?;
-        let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
-            static ENTERED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-            let entered = ENTERED.import(py, "sluice._aio", "entered")?;
-            let own = this.of_caller(Some(&frame), Vec::new())?;
-            return entered.call1((slf, this.pending(acquiring, why), frame, own));
-        };
-        let slots = held(py, acquired, || this.asked.named(), why.as_ref())?;
-        if let Some(slots) = &slots {
-            Self::_entered(slf, frame, slots.bind(py))?;
-        }
-        given(py, slots)
-    }
-
-    /// Notes what a block of `async with` holds.
-    fn _entered(
-        slf: &Bound<'_, Self>,
-        frame: Bound<'_, PyAny>,
-        slots: &Bound<'_, Slots>,
-    ) -> PyResult<()> {
-        let watch = note(slf.py(), slots.as_unbound())?;
-        let (request, slots) = (slf.as_ptr() as usize, slots.as_unbound());
-        enter(request, frame, slots.clone_ref(slf.py()), watch)
-    }
-
-    /// Ends a block in this frame, with its error or `None`.
-    fn _exit(
-        slf: &Bound<'_, Self>,
-        frame: &Bound<'_, PyAny>,
-        error: &Bound<'_, PyAny>,
-    ) -> PyResult<()> {
-        end(leave_in(frame, slf.as_ptr() as usize)?, error)
+    #[classattr]
+    fn __aexit__() -> ExitDescriptor {
+        ExitDescriptor { is_async: true }
     }
 
     #[getter(_client)]
@@ -248,25 +212,25 @@ impl Request {
         }
     }
 
-    /// Begins to acquire.
-    fn _acquire(&self, py: Python<'_>) -> PyResult<Pending> {
-        let (acquiring, why) = self.begin(py)?;
-        Ok(self.pending(acquiring, why))
-    }
-
-    /// Acquires, and waits in the queue until all of it is granted. Give it back by `release()`.
+    /// Waits until everything is granted. Retain the result until you call its `release()`.
     fn acquire(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
-        // There is no frame if gevent has called this in a greenlet of its own.
-        let slots = Self::wait(slf, frame(slf.py()).ok().as_ref())?;
+        let (py, slots) = (slf.py(), Self::wait(slf)?);
         if let Some(slots) = &slots {
-            note_acquired(slf.py(), slots.get())?;
+            note_acquired(py, slots.get())?;
+            slots.get().held().set_site(Site::of_application(py));
         }
         Ok(slots)
     }
 
-    /// The same in asyncio.
+    /// Like `acquire()`, for asyncio.
     fn aacquire<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        settled(py, self._acquire(py)?)
+        let (acquiring, why) = self.begin(py)?;
+        let site = Site::of_application(py);
+        let hand_over = move |slots: &Bound<'_, Slots>| {
+            slots.get().held().set_site(site);
+            Ok(())
+        };
+        settled(py, self.pending(acquiring, why, hand_over))
     }
 
     /// As a decorator: each call of the function holds the slots while it runs.
@@ -274,8 +238,8 @@ impl Request {
         slf: &Bound<'py, Self>,
         function: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let aio = slf.py().import(intern!(slf.py(), "sluice._aio"))?;
-        aio.call_method1("decorated", (slf, function))
+        let decorator = slf.py().import("sluice._decorator")?;
+        decorator.call_method1("decorate", (slf, function))
     }
 
     /// What is sent to another process asks for the same there.

@@ -1,7 +1,6 @@
 //! Slots that are held, until they are released or lost.
 
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -9,16 +8,14 @@ use pyo3::types::PyTuple;
 use sluice::client::{self, Belief, Loss, Token};
 
 use crate::errors::{exception, invalid, lost, not_released};
+use crate::held::{Held, describe};
 use crate::pending::{Pending, pending, settled};
-use crate::process::Own;
 use crate::ready::{Done, done, given};
+use crate::site::{Site, in_destructor};
 use crate::watch::{Watch, note};
 use crate::{locked, logs};
 
-/// What is held; `None` once it was given back.
-pub(crate) type Held = Mutex<Option<Own<client::Slots>>>;
-
-/// Slots and locks that are held.
+/// Slots and locks that are held. Garbage collection releases them, with a `RuntimeWarning`.
 #[pyclass(frozen, module = "sluice")]
 pub(crate) struct Slots {
     held: Arc<Held>,
@@ -26,24 +23,38 @@ pub(crate) struct Slots {
     watch: Mutex<Option<Arc<Watch>>>,
 }
 
+impl Drop for Slots {
+    fn drop(&mut self) {
+        if !self.held.is_released() {
+            let cause = "the Slots object was garbage-collected; use `with`, or retain the object and call release()";
+            in_destructor(|py| self.held.abandon(py, cause));
+        }
+    }
+}
+
 impl Slots {
     pub(crate) fn new(slots: client::Slots) -> Self {
         Self {
-            held: Arc::new(Mutex::new(Some(Own::new(slots)))),
+            held: Arc::new(Held::new(slots)),
             watch: Mutex::default(),
         }
     }
 
-    /// What is held, for as long as this object exists.
-    pub(crate) fn held(&self) -> Weak<Held> {
-        Arc::downgrade(&self.held)
+    /// Wraps slots for the application, which acquired them at `site`.
+    pub(crate) fn acquired_at(slots: client::Slots, site: Option<Site>) -> Self {
+        let slots = Self::new(slots);
+        slots.held.set_site(site);
+        slots
+    }
+
+    /// Returns the state that observers share with this object.
+    pub(crate) fn held(&self) -> &Arc<Held> {
+        &self.held
     }
 
     /// Releases the slots without waiting for an answer. Returns how they were lost, if they were.
     fn end(&self) -> Option<Loss> {
-        // Slots that a parent of this process holds still belong to the parent.
-        let held = locked(&self.held).take().and_then(Own::take)?;
-        held.check().err()
+        self.held.take()?.check().err()
     }
 
     /// Ends a block, with its error or `None`. That error goes on to the caller. Slots that were lost are an error of
@@ -55,8 +66,11 @@ impl Slots {
     ) -> PyResult<()> {
         let py = error.py();
         let error = Some(error).filter(|error| !error.is_none());
-        let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
+        // First, because a signal handler can raise in any of the later steps.
         let ended = self.end();
+        let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
+        // Inside `logging`, the exception of a pending signal would be swallowed.
+        py.check_signals()?;
         logs::flush(py);
         match ended {
             Some(loss) if error.is_none() || is_our_cancel => {
@@ -68,34 +82,29 @@ impl Slots {
         }
     }
 
-    /// Waits until the slots are lost; `None` if they were given back.
-    pub(crate) fn losing(&self) -> Option<Pin<Box<dyn Future<Output = Loss> + Send>>> {
-        self.read(|slots| -> Pin<Box<dyn Future<Output = Loss> + Send>> { Box::pin(slots.lost()) })
-    }
-
     /// What is held, with its tokens.
     pub(crate) fn tokens(&self) -> Vec<Token> {
         self.read(client::Slots::tokens).unwrap_or_default()
     }
 
     fn read<T>(&self, read: impl FnOnce(&client::Slots) -> T) -> Option<T> {
-        locked(&self.held).as_ref().and_then(Own::get).map(read)
+        self.held.read(read)
     }
 
     /// Why there are no slots to check.
     fn absent(&self, py: Python<'_>) -> PyErr {
-        let why = match &*locked(&self.held) {
-            Some(_) => {
+        let why = match self.held.is_released() {
+            false => {
                 "the parent of this process holds these slots: acquire again in the forked child"
             }
-            None => "these slots were given back",
+            true => "these slots were given back",
         };
         exception(py, "SlotsLost", why)
     }
 
     /// Releases the slots, and waits until that was acknowledged.
-    fn releasing(&self) -> Pending {
-        let held = locked(&self.held).take().and_then(Own::take);
+    pub(crate) fn releasing(&self) -> Pending {
+        let held = self.held.take();
         let released = async move {
             match held {
                 Some(slots) => slots.release().await,
@@ -111,7 +120,8 @@ impl Slots {
 
     /// Waits until the slots are lost.
     fn loss(&self, py: Python<'_>) -> PyResult<Pending> {
-        let losing = self.losing().ok_or_else(|| self.absent(py))?;
+        let losing = self.read(client::Slots::lost);
+        let losing = losing.ok_or_else(|| self.absent(py))?;
         Ok(pending(losing, |py, loss| {
             Ok(lost(py, &loss).into_value(py).into_any())
         }))
@@ -193,13 +203,13 @@ impl Slots {
     /// Ends this object and keeps the slots until their lease has expired, or `resume` takes them up with the text that this
     /// returns, here or in another process. Ask with `own_claim=True` or an `id`.
     fn detach(&self, py: Python<'_>) -> PyResult<String> {
-        let Some(slots) = locked(&self.held).take().and_then(Own::take) else {
+        let Some(slots) = self.held.take() else {
             return Err(self.absent(py));
         };
         match slots.detach() {
             Ok(claim) => serde_json::to_string(&claim).map_err(invalid),
             Err(slots) => {
-                *locked(&self.held) = Some(Own::new(slots));
+                self.held.restore(slots);
                 let why = "other code of this program may use the same claim: acquire with own_claim=True, or with an id";
                 Err(invalid(why))
             }
@@ -229,7 +239,7 @@ impl Slots {
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         slf.get().check(slf.py())?;
-        let watch = note(slf.py(), slf.as_unbound())?;
+        let watch = note(slf.py(), &slf.get().held)?;
         *locked(&slf.get().watch) = watch;
         given(slf.py(), slf)
     }
@@ -247,10 +257,7 @@ impl Slots {
 
     fn __repr__(&self) -> String {
         let tokens = self.tokens();
-        let names = tokens.iter().map(|token| match token.lock {
-            true => format!(" lock {}", token.key),
-            false => format!(" {}={}", token.key, token.slots),
-        });
+        let names = tokens.iter().map(|token| format!(" {}", describe(token)));
         format!(
             "<sluice.Slots{}: {}>",
             names.collect::<String>(),

@@ -1,5 +1,7 @@
 //! Ends the body of `async with` when its slots are lost: its task is cancelled, as `asyncio.timeout` does it.
 //!
+//! The task is referenced weakly, so a task that can never resume is collected, which ends its blocks.
+//!
 //! Most blocks end before their event loop runs again, and a task cannot be cancelled before that. So a block is only
 //! put on a list when it begins, and watched from the loop's next round on. Tested by `tests/test_asyncio.py`.
 
@@ -12,21 +14,23 @@ use pyo3::exceptions::asyncio::CancelledError;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use sluice::client::Loss;
+use pyo3::types::PyWeakrefReference;
+use sluice::client::{self, Loss};
 
-use crate::locked;
+use crate::held::Held;
 use crate::pending::LoopWaker;
 use crate::process::Own;
-use crate::slots::Slots;
+use crate::site::in_destructor;
+use crate::{locked, push_pruning};
 
 type Losing = Pin<Box<dyn Future<Output = Loss> + Send>>;
 
 /// A block whose slots may be lost.
 pub(crate) struct Watch {
-    task: Py<PyAny>,
+    task: Py<PyWeakrefReference>,
     /// How many requests to cancel the task existed when the block began.
     cancelling: u32,
-    slots: Py<Slots>,
+    held: Weak<Held>,
     stage: Mutex<Stage>,
 }
 
@@ -53,6 +57,19 @@ thread_local! {
 /// Runs once in the loop's next round.
 #[pyclass(frozen, module = "sluice._sluice")]
 struct Round(Mutex<Option<Arc<Fresh>>>);
+
+impl Drop for Round {
+    fn drop(&mut self) {
+        // The list is still here only if the loop was closed before this round.
+        let Some(fresh) = locked(&self.0).take() else {
+            return;
+        };
+        let noted = std::mem::take(&mut *locked(&fresh.noted));
+        for watch in noted.iter().filter_map(Weak::upgrade) {
+            watch.loop_closed();
+        }
+    }
+}
 
 #[pymethods]
 impl Round {
@@ -100,13 +117,19 @@ pub(crate) fn current_task(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
     running_loop(py)?.as_ref().map_or(Ok(None), task_of)
 }
 
-/// The list of blocks that waits for the next round of this thread's event loop; `None` if no loop runs.
-fn fresh(py: Python<'_>) -> PyResult<Option<Arc<Fresh>>> {
-    // In Python 3.11, asking for the loop costs a system call, so this is done only once in each round.
-    if let Some(fresh) = FRESH.with_borrow(Weak::upgrade) {
-        return Ok(Some(fresh));
+/// Returns the running task, and the list of blocks that waits for the next round of its event loop.
+fn fresh(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<Fresh>)>> {
+    // In Python 3.11, asking for the loop costs a system call, so this is done only once in each round. The list may
+    // belong to a loop that has stopped, which has no running task.
+    if let Some(fresh) = FRESH.with_borrow(Weak::upgrade)
+        && let Some(task) = task_of(fresh.event_loop.bind(py))?
+    {
+        return Ok(Some((task, fresh)));
     }
     let Some(event_loop) = running_loop(py)? else {
+        return Ok(None);
+    };
+    let Some(task) = task_of(&event_loop)? else {
         return Ok(None);
     };
     let fresh = Arc::new(Fresh {
@@ -116,44 +139,51 @@ fn fresh(py: Python<'_>) -> PyResult<Option<Arc<Fresh>>> {
     let round = Round(Mutex::new(Some(Arc::clone(&fresh))));
     event_loop.call_method1(intern!(py, "call_soon"), (Bound::new(py, round)?,))?;
     FRESH.set(Arc::downgrade(&fresh));
-    Ok(Some(fresh))
+    Ok(Some((task, fresh)))
 }
 
 /// Puts a block that begins on the list; `None` if no asyncio task runs.
-pub(crate) fn note(py: Python<'_>, slots: &Py<Slots>) -> PyResult<Option<Arc<Watch>>> {
-    let Some(fresh) = fresh(py)? else {
-        return Ok(None);
-    };
-    let Some(task) = task_of(fresh.event_loop.bind(py))? else {
+pub(crate) fn note(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<Watch>>> {
+    let Some((task, fresh)) = fresh(py)? else {
         return Ok(None);
     };
     let watch = Arc::new(Watch {
         cancelling: task.call_method0(intern!(py, "cancelling"))?.extract()?,
-        task: task.unbind(),
-        slots: slots.clone_ref(py),
+        task: PyWeakrefReference::new(&task)?.unbind(),
+        held: Arc::downgrade(held),
         stage: Mutex::new(Stage::Noted),
     });
-    let mut noted = locked(&fresh.noted);
-    if noted.len() == noted.capacity() {
-        noted.retain(|watch| watch.strong_count() > 0);
-    }
-    noted.push(Arc::downgrade(&watch));
-    drop(noted);
+    let is_live = |watch: &Weak<Watch>| watch.strong_count() > 0;
+    push_pruning(&mut locked(&fresh.noted), Arc::downgrade(&watch), is_live);
     Ok(Some(watch))
 }
 
 impl Watch {
-    /// Whether the block belongs to this task.
-    pub(crate) fn is_of(&self, task: Option<&Bound<'_, PyAny>>) -> bool {
-        task.is_some_and(|task| task.is(&self.task))
+    /// Releases the slots if the block's task is suspended, because its event loop will never run again. A task that
+    /// has finished has handed the block to other code, for example in an exit stack.
+    pub(crate) fn loop_closed(&self) {
+        in_destructor(|py| {
+            let (Some(task), Some(held)) = (self.task.bind(py).upgrade(), self.held.upgrade())
+            else {
+                return Ok(());
+            };
+            // A loop that is still open can lose a callback to Ctrl-C, and run again later.
+            let is_closed = task.call_method0("get_loop")?.call_method0("is_closed")?;
+            if !is_closed.is_truthy()? || task.call_method0("done")?.is_truthy()? {
+                return Ok(());
+            }
+            let cause = "the event loop was closed while the block was suspended; cancel and await its tasks first";
+            held.abandon(py, cause)
+        });
     }
 
     /// Starts to watch the slots. Returns whether there is nothing to watch any more.
     pub(crate) fn begin(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
-        let Some(losing) = self.slots.get().losing() else {
+        let held = self.held.upgrade();
+        let Some(losing) = held.and_then(|held| held.read(client::Slots::lost)) else {
             return Ok(true);
         };
-        *locked(&self.stage) = Stage::Watches(Own::new(losing), waker);
+        *locked(&self.stage) = Stage::Watches(Own::new(Box::pin(losing)), waker);
         self.look(py)
     }
 
@@ -173,9 +203,9 @@ impl Watch {
         *stage = Stage::Lost;
         drop(stage);
         let why = format!("the slots of this block are lost: {loss}");
-        self.task
-            .bind(py)
-            .call_method1(intern!(py, "cancel"), (why,))?;
+        if let Some(task) = self.task.bind(py).upgrade() {
+            task.call_method1(intern!(py, "cancel"), (why,))?;
+        }
         Ok(true)
     }
 
@@ -185,7 +215,9 @@ impl Watch {
         if !matches!(stage, Stage::Lost) {
             return Ok(false);
         }
-        let task = self.task.bind(py);
+        let Some(task) = self.task.bind(py).upgrade() else {
+            return Ok(false);
+        };
         let left: u32 = task.call_method0(intern!(py, "uncancel"))?.extract()?;
         let is_cancelled = error.is_some_and(|error| error.is_instance_of::<CancelledError>());
         Ok(is_cancelled && left <= self.cancelling)

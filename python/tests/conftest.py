@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import _thread
 import json
 import os
+import signal
 import subprocess
 import time
 import uuid
@@ -90,6 +92,33 @@ def client(stage: Stage) -> Iterator[sluice.Client]:
     """A client that is the module's, too."""
     with stage.client() as client:
         yield client
+
+
+class Interrupted(Exception):
+    """Raised by the signal handler of the fixture `interrupts`."""
+
+
+class _Tripwire:
+    __contains__ = staticmethod(_thread.interrupt_main)
+
+
+TRIPWIRE: Any = _Tripwire()
+"""`signal.SIGUSR1 in TRIPWIRE` leaves the signal pending, as if it had arrived during a slow operator.
+
+After a call, unlike an operator, the interpreter would run the handler immediately.
+"""
+
+
+@pytest.fixture
+def interrupts() -> Iterator[None]:
+    """Makes SIGUSR1 raise `Interrupted`."""
+
+    def interrupt(*_: object) -> None:
+        raise Interrupted
+
+    previous = signal.signal(signal.SIGUSR1, interrupt)
+    yield
+    signal.signal(signal.SIGUSR1, previous)
 
 
 def until(client: sluice.Client, key: str, held: int, waiting: int) -> None:

@@ -208,7 +208,8 @@ def test_a_cancelled_task_gives_up(stage: Stage, client: sluice.Client) -> None:
             await asyncio.to_thread(until, client, "gpu", 1, 0)
 
     asyncio.run(main())
-    assert client.concurrency("gpu", timeout=SOON).acquire().state == "held"
+    with client.concurrency("gpu", timeout=SOON) as slots:
+        assert slots.state == "held"
 
 
 def test_a_block_ends_when_its_slots_are_lost(stage: Stage, client: sluice.Client) -> None:

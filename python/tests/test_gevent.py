@@ -14,7 +14,7 @@ from conftest import SOON, Cluster, Stage
 PROGRAM = Path(__file__).parent / "programs/greenlets.py"
 
 
-@pytest.mark.parametrize("what", ["blocks", "locks", "rates", "ends", "threads", "forks"])
+@pytest.mark.parametrize("what", ["blocks", "locks", "handoffs", "rates", "ends", "threads", "forks"])
 def test_other_greenlets_run_while_one_waits(stage: Stage, what: str) -> None:
     namespace = []
     if isinstance(stage, Cluster):

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import sluice
-from conftest import SOON, Stage
+from conftest import SOON, Stage, until
 
 
 def test_a_thread_that_lost_its_lock_does_not_free_the_next_ones(stage: Stage, client: sluice.Client) -> None:
@@ -90,3 +90,45 @@ def test_a_lock_is_found_by_its_name(stage: Stage, client: sluice.Client) -> Non
     assert limit
     assert lock
     assert (limit.slots, lock.slots) == (2, None)
+
+
+def test_with_and_acquire_share_one_record(stage: Stage, client: sluice.Client) -> None:
+    stage.create({}, ("deploy",))
+    lock = client.lock("deploy", timeout=SOON)
+    with lock as slots:
+        lock.release()
+        assert slots.state == "released"
+        assert lock.acquire()
+    with pytest.raises(RuntimeError, match="not acquired"), lock:
+        lock.release()
+
+    assert lock(lambda: lock.release() or lock.acquire())()  # type: ignore[func-returns-value]
+
+    async def main() -> None:
+        async with lock:
+            await lock.arelease()
+            assert await lock.aacquire()
+        with pytest.raises(RuntimeError, match="not acquired"):
+            await lock.arelease()
+
+    asyncio.run(main())
+
+
+def test_a_condition_reacquires_despite_the_options_of_its_lock() -> None:
+    with sluice.embedded(locks=["deploy"]) as client, ThreadPoolExecutor() as threads:
+        changed = threading.Condition(sluice.lock("deploy", wait=False))  # type: ignore[arg-type]
+
+        def contend() -> None:
+            with sluice.lock("deploy"):
+                until(client, "deploy", 1, 1)
+
+        with changed:
+            contending = threads.submit(contend)
+            until(client, "deploy", 1, 1)
+            assert not changed.wait(0.01)
+            assert not sluice.lock("deploy").acquire(blocking=False)
+            contending.result(SOON)
+        until(client, "deploy", 0, 0)
+        # Another holder's lock does not count as ours.
+        with sluice.lock("deploy"), pytest.raises(RuntimeError, match="un-acquired"):
+            changed.notify()

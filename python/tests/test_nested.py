@@ -60,7 +60,7 @@ with sluice.embedded({"gpu": 1}, ["deploy"]):
         try:
             slots = request.acquire()
         except sluice.AcquireTimeout:
-            pass
+            (slots if isinstance(slots, sluice.Slots) else request).release()
 ends.set()
 """
 

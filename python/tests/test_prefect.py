@@ -6,11 +6,13 @@ import asyncio
 import copy
 import importlib
 import inspect
+import math
 import pickle
+import signal
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from typing import Any
 
 import pytest
@@ -23,6 +25,7 @@ from prefect.testing.utilities import prefect_test_harness
 from prefect.transactions import IsolationLevel, transaction
 
 import sluice
+from conftest import TRIPWIRE, Interrupted, until
 from sluice.prefect import SluiceLockManager, _common, limit_id, sync
 from sluice.prefect import asyncio as theirs_async
 from sluice.prefect.v1 import asyncio as v1_async
@@ -130,6 +133,46 @@ def test_a_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:
     asyncio.run(hold())
     with v1_sync.concurrency("etl", run), pytest.raises(TimeoutError):
         v1_sync.concurrency("etl", uuid.uuid4(), timeout_seconds=0.01).__enter__()
+
+
+@pytest.mark.usefixtures("interrupts")
+def test_a_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None:
+    client = sluice_limits({"gpu": 1, "tag:etl": 1})
+    for key, block in (("gpu", sync.concurrency("gpu")), ("tag:etl", v1_sync.concurrency("etl", uuid.uuid4()))):
+        # Prefect retains the exception, and so the frames that it has passed through.
+        with pytest.raises(Interrupted) as retained, block:
+            _ = signal.SIGUSR1 in TRIPWIRE
+        until(client, key, 0, 0)
+        assert retained.tb
+
+
+def test_another_thread_closes_an_exit_stack(sluice_limits: SetLimits) -> None:
+    client, stacks = sluice_limits({"gpu": 2}), [ExitStack(), ExitStack()]
+    for stack in stacks:
+        stack.enter_context(sync.concurrency("gpu", timeout_seconds=math.inf))
+    with ThreadPoolExecutor() as threads:
+        for closed, stack in enumerate(stacks, 1):
+            threads.submit(stack.close).result()
+            until(client, "gpu", 2 - closed, 0)
+
+
+def test_the_decorator_covers_the_work_or_raises(sluice_limits: SetLimits) -> None:
+    client = sluice_limits({"gpu": 1})
+
+    def held() -> int | None:
+        limit = client.look("gpu")
+        return limit and limit.held
+
+    async def held_async() -> int | None:
+        return held()
+
+    limited = sync.concurrency("gpu")(held)
+    assert (limited(), limited(), held()) == (1, 1, 0)
+    assert asyncio.run(theirs_async.concurrency("gpu")(held_async)()) == 1
+    with pytest.raises(TypeError, match="asynchronous"):
+        sync.concurrency("gpu")(held_async)
+    with pytest.raises(TypeError, match="after the slots are released"):
+        asyncio.run(sync.concurrency("gpu")(lambda: held_async())())
 
 
 def test_a_lock_manager_is_a_value() -> None:

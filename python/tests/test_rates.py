@@ -75,8 +75,9 @@ def test_what_cannot_have_been_spent() -> None:
             sluice.spent("llm", 1.5)  # type: ignore[call-overload]
         with pytest.raises(sluice.Denied, match="DB_writes"):
             client.spent("DB_writes", 1)
-        sluice.spent("llm", 10**30)
-        sluice.spent("llm", -(10**30))
+        for excess in (10**30, -(10**30)):
+            with pytest.warns(RuntimeWarning, match="at most 1,000,000 slots of llm"):
+                sluice.spent("llm", excess)
         sluice.rate_limit("llm")
     client.close()
     client.spent("llm", 1)

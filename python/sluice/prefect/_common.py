@@ -129,9 +129,10 @@ class Asked:
 
     def end(self, slots: sluice.Slots) -> None:
         """Gives back what is held still. What was lost is a warning: the body has gone on without it."""
-        if slots.state == "lost":
-            logger().warning("The slots were lost while they were in use: the limit may have been exceeded.")
+        is_lost = slots.state == "lost"
         slots._end()
+        if is_lost:
+            logger().warning("The slots were lost while they were in use: the limit may have been exceeded.")
 
     def unknown(self) -> list[str]:
         """Limits whose size has to be looked up for events."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Generator
-from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import sluice
 
+from ._block import guarded
 from ._common import Asked, holder_of, if_missing, lease_of
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 __all__ = ["concurrency", "rate_limit"]
 
 
-@contextmanager
+@guarded
 def concurrency(
     names: str | list[str],
     occupy: int = 1,
@@ -47,7 +47,7 @@ def concurrency(
         yield slots
 
 
-@contextmanager
+@guarded
 def held(asked: Asked, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
     """Holds slots while the body runs. If they are lost, that is an error at its end, or a warning."""
     try:

@@ -92,6 +92,30 @@ def locks() -> None:
     assert (most, done) == (1, 3 * COUNT), (most, done)
 
 
+def handoffs() -> None:
+    """Greenlets close each other's exit stacks, and share a condition."""
+    stacks = [ExitStack(), ExitStack()]
+    first, second = (gevent.spawn(stack.enter_context, GPU).get() for stack in stacks)
+    gevent.spawn(stacks[1].close).get()
+    assert (first.state, second.state) == ("held", "released")
+    stacks[0].close()
+    changed = threading.Condition(sluice.lock("deploy"))  # type: ignore[arg-type]
+
+    def notify() -> None:
+        with changed:
+            changed.notify()
+
+    with changed:
+        notifying = gevent.spawn(notify)
+        assert changed.wait(30)
+    notifying.get()
+    lock = sluice.lock("deploy")
+    assert gevent.spawn(lock.acquire).get()
+    gevent.spawn(lock.release).get()
+    assert gevent.spawn(sluice.lock("deploy").acquire).get()
+    assert not lock.acquire(blocking=False)
+
+
 def rates() -> None:
     """A rate lets others run until its slots come back."""
     ticks = 0

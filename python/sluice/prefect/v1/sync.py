@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Generator
-from contextlib import contextmanager
 from uuid import UUID
 
+from .._block import guarded
 from ..sync import held
 from ._common import ask
 
 __all__ = ["concurrency"]
 
 
-@contextmanager
+@guarded
 def concurrency(
     names: str | list[str], task_run_id: UUID, timeout_seconds: float | None = None
 ) -> Generator[None, None, None]:

@@ -1,0 +1,49 @@
+"""`contextlib.contextmanager` for blocks that hold slots: signal-safe, and checked when used as a decorator."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Generator
+from types import TracebackType
+from typing import Any, Generic, ParamSpec, TypeVar, cast
+
+from sluice._decorator import decorate_sync
+from sluice._sluice import Guard
+
+F = TypeVar("F", bound=Callable[..., Any])
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Block(Guard, Generic[T]):
+    """A single-use context manager that runs a generator."""
+
+    def __init__(self, start: Callable[[], Generator[T, None, None]]) -> None:
+        self._start = start
+        self._generator = generator = start()
+        self._manager = contextlib.contextmanager(lambda: generator)()
+
+    def __enter__(self) -> T:
+        return self._manager.__enter__()
+
+    def _exit(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> bool | None:
+        return self._manager.__exit__(kind, error, traceback)
+
+    def _abort(self) -> None:
+        self._generator.close()
+
+    def __call__(self, function: F) -> F:
+        return cast(F, decorate_sync(lambda: Block(self._start), function))
+
+
+def guarded(function: Callable[P, Generator[T, None, None]]) -> Callable[P, Block[T]]:
+    """Turns a generator function into a function that returns a `Block`."""
+
+    @functools.wraps(function)
+    def create(*args: P.args, **kwargs: P.kwargs) -> Block[T]:
+        return Block(functools.partial(function, *args, **kwargs))
+
+    return create

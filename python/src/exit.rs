@@ -1,0 +1,251 @@
+//! Pairs each `__enter__` with its `__exit__`, although many threads, tasks and generators enter the same object.
+//!
+//! `with` and `ExitStack` both look up `__exit__` just before they call `__enter__`, and retain the result until the
+//! block ends. So `__exit__` is a descriptor that returns a new [`Exit`] with a new ID for each lookup, and `__enter__`
+//! registers its slots under that ID. The block then releases its own slots from any thread or task. If the [`Exit`] of
+//! a `with` statement is destroyed without being called, the block can never resume.
+//!
+//! All of this is native code, so a signal handler cannot raise between the end of a block and the release. Tested by
+//! `tests/test_blocks.py` and `tests/test_model.py`.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+use crate::entered::{self, Entry};
+use crate::ready::{done, given};
+use crate::request::Request;
+use crate::site::{Site, code_of, frame, in_destructor, line_of};
+use crate::slots::Slots;
+use crate::{acquired, watch};
+
+/// The most recent lookup of `__exit__` on a thread.
+#[derive(Clone, Copy)]
+struct Lookup {
+    id: u64,
+    frame: usize,
+    by: LookupBy,
+}
+
+/// What must also match in `__enter__`, so that an unrelated lookup, as in `stack.push(request)`, is not paired.
+#[derive(Clone, Copy, PartialEq)]
+enum LookupBy {
+    /// A `with` statement looks at the instance, on the line that enters.
+    Statement { owner: usize, line: Option<i32> },
+    /// An exit stack looks at the class, in the function that enters.
+    Stack { code: Option<usize> },
+}
+
+thread_local! {
+    static LOOKUP: Cell<Option<Lookup>> = const { Cell::new(None) };
+}
+
+fn next_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+impl LookupBy {
+    fn stack(frame: &Bound<'_, PyAny>) -> Self {
+        let code = code_of(frame).map(|code| code.as_ptr().addr());
+        Self::Stack { code }
+    }
+}
+
+/// The class attribute `__exit__` or `__aexit__` of requests and locks.
+#[pyclass(frozen, module = "sluice._sluice")]
+pub(crate) struct ExitDescriptor {
+    pub(crate) is_async: bool,
+}
+
+#[pymethods]
+impl ExitDescriptor {
+    fn __get__(&self, instance: &Bound<'_, PyAny>, _class: &Bound<'_, PyAny>) -> Exit {
+        let (id, owner) = (next_id(), Some(instance).filter(|it| !it.is_none()));
+        LOOKUP.set(frame(instance.py()).map(|frame| Lookup {
+            id,
+            frame: frame.as_ptr().addr(),
+            by: match owner {
+                Some(owner) => LookupBy::Statement {
+                    owner: owner.as_ptr().addr(),
+                    line: line_of(&frame),
+                },
+                None => LookupBy::stack(&frame),
+            },
+        }));
+        Exit {
+            id,
+            owner: owner.map(|owner| owner.clone().unbind()),
+            is_async: self.is_async,
+        }
+    }
+}
+
+/// The `__exit__` or `__aexit__` method of one block.
+#[pyclass(frozen, module = "sluice._sluice")]
+pub(crate) struct Exit {
+    id: u64,
+    /// `None` after a lookup on the class: the first argument is then the owner.
+    owner: Option<Py<PyAny>>,
+    is_async: bool,
+}
+
+#[pymethods]
+impl Exit {
+    #[pyo3(signature = (*arguments))]
+    fn __call__(&self, arguments: &Bound<'_, PyTuple>) -> PyResult<Py<PyAny>> {
+        type Any<'py> = Bound<'py, PyAny>;
+        let py = arguments.py();
+        let (owner, error) = match &self.owner {
+            Some(owner) => {
+                let (_, error, _): (Any<'_>, Any<'_>, Any<'_>) = arguments.extract()?;
+                (owner.bind(py).clone(), error)
+            }
+            None => {
+                let (owner, _, error, _): (Any<'_>, Any<'_>, Any<'_>, Any<'_>) =
+                    arguments.extract()?;
+                (owner, error)
+            }
+        };
+        let end = |entry: Option<Entry>| match entry {
+            Some(entry) => entry.slots.get().end_block(entry.watch.as_deref(), &error),
+            None => Err(not_acquired(&owner)),
+        };
+        match entered::remove_if(self.id, |entry| entry.owner.is(&owner)) {
+            Some(entry) => end(Some(entry))?,
+            None => entered::release_any(&owner, end)?,
+        }
+        Ok(match self.is_async {
+            false => py.None(),
+            true if owner.is_instance_of::<Request>() => done(py)?.into_any(),
+            // As with `asyncio.Lock`, the result can be passed to `create_task`.
+            true => given(py, py.None())?.unbind(),
+        })
+    }
+}
+
+impl Drop for Exit {
+    fn drop(&mut self) {
+        if LOOKUP.get().is_some_and(|lookup| lookup.id == self.id) {
+            LOOKUP.set(None);
+        }
+        let Some(mut entry) = entered::remove_if(self.id, |_| true) else {
+            return;
+        };
+        if entry.is_scoped {
+            let cause = "the block was destroyed while it was suspended; close generators with contextlib.aclosing()";
+            in_destructor(|py| entry.slots.get().held().abandon(py, cause));
+        } else {
+            // The stack was discarded, as after `pop_all()`. The application calls `__exit__` directly.
+            entry.is_reserved = false;
+            entered::insert(self.id, entry);
+        }
+    }
+}
+
+/// Returns the error for a release that has nothing to release.
+pub(crate) fn not_acquired(owner: &Bound<'_, PyAny>) -> PyErr {
+    PyRuntimeError::new_err(format!(
+        "cannot release {owner}: it is not acquired; release it once for each acquisition, through the object that acquired"
+    ))
+}
+
+/// An acquisition that becomes an [`Entry`] when its slots are granted.
+pub(crate) struct Entering {
+    id: u64,
+    owner: Py<PyAny>,
+    /// Address of the frame that runs the `with` statement, if there is one.
+    frame: Option<usize>,
+    site: Option<Site>,
+    is_paired: bool,
+    is_scoped: bool,
+    is_async: bool,
+}
+
+impl Entering {
+    /// Starts an acquisition that no [`Exit`] is paired with.
+    pub(crate) fn unpaired(owner: &Bound<'_, PyAny>, is_async: bool) -> Self {
+        Self {
+            id: next_id(),
+            owner: owner.clone().unbind(),
+            frame: None,
+            site: Site::of_application(owner.py()),
+            is_paired: false,
+            is_scoped: false,
+            is_async,
+        }
+    }
+
+    /// Starts a block. Must be the first step of `__enter__`, before other code can look up an `__exit__`.
+    pub(crate) fn block(owner: &Bound<'_, PyAny>, is_async: bool) -> Self {
+        Self::paired(owner, is_async).unwrap_or_else(|| Self::unpaired(owner, is_async))
+    }
+
+    fn paired(owner: &Bound<'_, PyAny>, is_async: bool) -> Option<Self> {
+        let (py, lookup) = (owner.py(), LOOKUP.take()?);
+        let frame = frame(py).filter(|frame| frame.as_ptr().addr() == lookup.frame)?;
+        if let LookupBy::Stack { .. } = lookup.by {
+            let unpaired = Self::unpaired(owner, is_async);
+            // A stack that is discarded after `pop_all()` must release nothing. Only an asynchronous generator can be
+            // destroyed without closing its stacks.
+            let site = unpaired.site.as_ref();
+            let is_scoped = site.is_some_and(|site| site.is_in_async_generator(py));
+            return (lookup.by == LookupBy::stack(&frame)).then_some(Self {
+                id: lookup.id,
+                is_paired: true,
+                is_scoped,
+                ..unpaired
+            });
+        }
+        let site = Site::of(&frame)?;
+        let statement = LookupBy::Statement {
+            owner: owner.as_ptr().addr(),
+            line: Some(site.line()),
+        };
+        (lookup.by == statement).then(|| Self {
+            id: lookup.id,
+            owner: owner.clone().unbind(),
+            frame: Some(lookup.frame),
+            site: Some(site),
+            is_paired: true,
+            is_scoped: true,
+            is_async,
+        })
+    }
+
+    /// Registers the granted slots. If this fails, nothing is registered.
+    pub(crate) fn register(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
+        let (py, held) = (slots.py(), slots.get().held());
+        // A lock can be released inside its block, by any thread.
+        let is_reserved = self.is_paired && self.owner.bind(py).is_instance_of::<Request>();
+        let is_private = is_reserved && self.frame.is_some();
+        let caller = (!is_private).then(|| entered::caller(py)).transpose()?;
+        let watch = match self.is_async {
+            true => watch::note(py, held)?,
+            false => None,
+        };
+        let entry = Entry {
+            slots: slots.clone().unbind(),
+            watch,
+            owner: self.owner.clone_ref(py),
+            frame: self.frame,
+            caller,
+            is_reserved,
+            is_scoped: self.is_scoped,
+        };
+        held.set_site(self.site.as_ref().map(|site| site.clone_ref(py)));
+        entered::insert(self.id, entry);
+        Ok(())
+    }
+
+    /// Like [`Entering::register`], for `__enter__`.
+    pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
+        if self.frame.is_none() {
+            acquired::note(slots.py(), slots.get())?;
+        }
+        self.register(slots)
+    }
+}

@@ -1,0 +1,80 @@
+//! The SDK's guard behind a `Slots` object, and the warning when its slots are released without the application's request.
+//!
+//! Tested by `tests/test_collection.py`.
+
+use std::sync::{Mutex, OnceLock};
+
+use pyo3::prelude::*;
+use sluice::client::{self, Token};
+
+use crate::locked;
+use crate::process::Own;
+use crate::site::{Site, warn};
+use crate::wait::has_ended;
+
+/// Acquired slots, shared between their Python object and its observers.
+pub(crate) struct Held {
+    /// `None` after the release.
+    guard: Mutex<Option<Own<client::Slots>>>,
+    /// The line that acquired. Set when the slots are handed to the application; `None` inside if it is unknown.
+    site: OnceLock<Option<Site>>,
+}
+
+/// Formats a grant, as in `gpu=2` or `lock deploy`.
+pub(crate) fn describe(token: &Token) -> String {
+    match token.lock {
+        true => format!("lock {}", token.key),
+        false => format!("{}={}", token.key, token.slots),
+    }
+}
+
+impl Held {
+    /// Wraps the SDK's guard.
+    pub(crate) fn new(slots: client::Slots) -> Self {
+        Self {
+            guard: Mutex::new(Some(Own::new(slots))),
+            site: OnceLock::new(),
+        }
+    }
+
+    /// Records that the application has the slots, and which line acquired them. The first call counts.
+    pub(crate) fn set_site(&self, site: Option<Site>) {
+        let _ = self.site.set(site);
+    }
+
+    /// Calls `read` with the guard. Returns `None` after the release, and in a forked child.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&client::Slots) -> T) -> Option<T> {
+        locked(&self.guard).as_ref().and_then(Own::get).map(read)
+    }
+
+    /// Removes the guard, which releases when it is dropped. A forked child never gets its parent's guard.
+    pub(crate) fn take(&self) -> Option<client::Slots> {
+        locked(&self.guard).take().and_then(Own::take)
+    }
+
+    /// Puts back a guard that was removed.
+    pub(crate) fn restore(&self, slots: client::Slots) {
+        *locked(&self.guard) = Some(Own::new(slots));
+    }
+
+    /// Returns whether the guard was removed.
+    pub(crate) fn is_released(&self) -> bool {
+        locked(&self.guard).is_none()
+    }
+
+    /// Releases slots that the application can no longer release, and warns if that ends a hold.
+    pub(crate) fn abandon(&self, py: Python<'_>, cause: &str) -> PyResult<()> {
+        let valid = self.take().filter(|slots| slots.check().is_ok());
+        let tokens = valid.map(|slots| slots.tokens()).unwrap_or_default();
+        let site = self.site.get();
+        let Some(site) = site.filter(|_| !tokens.is_empty() && !has_ended()) else {
+            return Ok(());
+        };
+        let grants: Vec<String> = tokens.iter().map(describe).collect();
+        let message = format!("released {} because {cause}", grants.join(", "));
+        match site {
+            Some(site) => site.warn(py, &message),
+            None => warn(py, &message),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Parses the spec of a limit, and rejects unknown fields. Tested by `tests/test_options.py`.
+
+use pyo3::prelude::*;
+use serde_json::Value;
+use sluice::client::LimitTemplate;
+
+use crate::errors::invalid;
+
+/// Parses anything that `sluice._limits.spec` accepts.
+pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
+    let limits = value.py().import("sluice._limits")?;
+    let text: String = limits.call_method1("spec", (value,))?.extract()?;
+    let failed = |cause: String| invalid(format!("invalid limit {value}: {cause}"));
+    let parsed = || -> serde_json::Result<_> {
+        let given: Value = serde_json::from_str(&text)?;
+        let template: LimitTemplate = serde_json::from_value(given.clone())?;
+        let unknown = unknown_field(&given, &serde_json::to_value(&template)?, "");
+        Ok((template, unknown))
+    };
+    match parsed().map_err(|error| failed(error.to_string()))? {
+        (template, None) => Ok(template),
+        (_, Some(pointer)) => {
+            let field = pointer.trim_start_matches('/').replace('/', ".");
+            Err(failed(format!(
+                "unknown field {field:?}; use the fields of a ConcurrencyLimit spec, such as slots, decay and perWorker"
+            )))
+        }
+    }
+}
+
+/// Returns the JSON pointer of the first field at or below `pointer` that parsing has ignored.
+fn unknown_field(given: &Value, parsed: &Value, pointer: &str) -> Option<String> {
+    if parsed.pointer(pointer).is_none() && is_ignored(given, pointer) {
+        return Some(pointer.to_owned());
+    }
+    let children: Vec<String> = match given.pointer(pointer)? {
+        Value::Object(fields) => {
+            let escaped = |name: &String| name.replace('~', "~0").replace('/', "~1");
+            fields.keys().map(escaped).collect()
+        }
+        Value::Array(items) => (0..items.len()).map(|index| index.to_string()).collect(),
+        _ => return None,
+    };
+    let mut children = children.iter();
+    children.find_map(|child| unknown_field(given, parsed, &format!("{pointer}/{child}")))
+}
+
+/// Distinguishes an unknown field from a known one that is omitted when empty: no known field accepts a fraction.
+fn is_ignored(given: &Value, pointer: &str) -> bool {
+    let mut probe = given.clone();
+    if let Some(field) = probe.pointer_mut(pointer) {
+        *field = Value::from(0.5);
+    }
+    serde_json::from_value::<LimitTemplate>(probe).is_ok()
+}

@@ -1,0 +1,65 @@
+//! Parses durations from Python: seconds or a `timedelta`. Tested by `tests/test_options.py`.
+
+use std::time::Duration;
+
+use pyo3::prelude::*;
+use sluice::api::claim::MAX_CLAIM_SECONDS;
+
+use crate::errors::invalid;
+use crate::site::warn;
+
+/// The longest timeout or hold time that a claim can have: one year.
+pub(crate) const LONGEST: Duration = Duration::from_secs(MAX_CLAIM_SECONDS as u64);
+
+/// Converts a number or a `timedelta` to seconds.
+pub(crate) fn seconds(value: &Bound<'_, PyAny>) -> PyResult<f64> {
+    value.extract().or_else(|error| {
+        let seconds = value.call_method0("total_seconds").map_err(|_| error)?;
+        seconds.extract()
+    })
+}
+
+/// Converts the seconds of the option `name`. Returns `None` for more than [`LONGEST`], such as `math.inf`.
+pub(crate) fn bounded(name: &str, seconds: f64) -> PyResult<Option<Duration>> {
+    if seconds > LONGEST.as_secs_f64() {
+        return Ok(None);
+    }
+    let time = Duration::try_from_secs_f64(seconds);
+    time.map(Some).map_err(|_| {
+        invalid(format!(
+            "invalid {name} {seconds}: expected 0 or more seconds"
+        ))
+    })
+}
+
+/// Parses an option for which a very long time means no limit.
+pub(crate) fn limit(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
+    bounded(name, seconds(value)?)
+}
+
+/// Parses `max_hold`.
+pub(crate) fn max_hold(value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
+    let time = limit("max_hold", value)?;
+    time.map(|time| whole(value.py(), "max_hold", time))
+        .transpose()
+}
+
+/// Parses `lease`.
+pub(crate) fn lease(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    let time = limit("lease", value)?.ok_or_else(|| {
+        invalid(format!(
+            "invalid lease {value}: a lease must expire, and is renewed automatically; use a value such as 60"
+        ))
+    })?;
+    whole(value.py(), "lease", time)
+}
+
+/// Warns if the SDK will round the time up, because claims store whole seconds.
+fn whole(py: Python<'_>, name: &str, time: Duration) -> PyResult<Duration> {
+    if time.subsec_nanos() > 0 {
+        let (given, used) = (time.as_secs_f64(), time.as_secs() + 1);
+        let message = format!("{name}={given} is rounded up to {used} s; pass whole seconds");
+        warn(py, &message)?;
+    }
+    Ok(time)
+}

@@ -1,0 +1,111 @@
+"""The decorator covers the work of any kind of callable, or raises `TypeError`."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, contextmanager
+from typing import Any
+
+import pytest
+
+import sluice
+from conftest import until
+
+
+@pytest.fixture(params=["request", "lock", "worker"])
+def limit(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """A decorator that holds the lock `one`."""
+    with sluice.embedded({"disk:*": 1}, ["one"]) as client:
+        yield {
+            "request": sluice.concurrency(lock="one"),
+            "lock": sluice.lock("one"),
+            "worker": sluice.worker("a").concurrency("disk", lock="one"),
+        }[request.param]
+        until(client, "one", 0, 0)
+
+
+def is_held(*_: object) -> bool:
+    return sluice.lock("one").locked()
+
+
+async def is_held_later(*_: object) -> bool:
+    await asyncio.sleep(0)
+    return is_held()
+
+
+class Fetcher:
+    __call__ = is_held_later
+
+
+def generator(*_: object) -> Iterator[bool]:
+    yield is_held()
+
+
+async def async_generator() -> AsyncIterator[bool]:
+    yield is_held()
+
+
+class Streamer:
+    __call__ = generator
+
+
+def logged(function: Callable[[], Any]) -> Callable[[], Any]:
+    return functools.wraps(function)(lambda: function())
+
+
+def test_asynchronous_callables_are_covered(limit: Any) -> None:
+    class Api:
+        method = limit(is_held_later)
+        static = limit(staticmethod(is_held_later))
+        of_class = limit(classmethod(is_held_later))
+
+    callables = (Fetcher(), Fetcher().__call__, functools.partial(Fetcher()), functools.partial(is_held_later))
+    for function in (*map(limit, callables), Api().method, Api().static, Api.static, Api.of_class):
+        assert asyncio.run(function())
+
+
+def test_synchronous_callables_are_covered(limit: Any) -> None:
+    class Api:
+        static = limit(staticmethod(lambda: is_held()))
+        of_class = limit(classmethod(is_held))
+
+    # These wrap a coroutine function and a generator function, but run them to completion.
+    blocking = functools.wraps(is_held_later)(lambda: asyncio.run(is_held_later()))
+    eager = functools.wraps(generator)(lambda: all(generator()))
+    for function in (Api().static, Api.of_class, limit(blocking), limit(eager)):
+        assert function() is True
+
+
+def test_generators_and_other_objects_are_rejected_when_decorated(limit: Any) -> None:
+    lazy = (generator, async_generator, Streamer(), staticmethod(generator), functools.partial(generator))
+    for function in (*lazy, property(is_held), "db"):
+        with pytest.raises(TypeError, match="cannot limit"):
+            limit(function)
+
+
+def test_work_that_would_run_later_is_rejected_when_called(limit: Any) -> None:
+    async def returns_a_coroutine() -> Any:
+        return is_held_later()
+
+    wrapped = (logged(is_held_later), logged(generator), logged(async_generator))
+    for function in (
+        *wrapped,
+        lambda: is_held_later(),
+        contextmanager(generator),
+        asynccontextmanager(async_generator),
+    ):
+        with pytest.raises(TypeError, match="after the slots are released"):
+            limit(function)()
+    with pytest.raises(TypeError, match="after the slots are released"):
+        asyncio.run(limit(returns_a_coroutine)())
+
+
+def test_a_result_that_may_be_unfinished_is_returned_with_a_warning(limit: Any) -> None:
+    result: object
+    for result in (Future(), (row for row in "ab"), map(str, "ab")):
+        with pytest.warns(RuntimeWarning, match="may not cover") as warned:
+            assert limit(lambda value: value)(result) is result
+        assert warned[0].filename == __file__
