@@ -8,6 +8,7 @@ mod cluster;
 mod environment;
 
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -24,6 +25,10 @@ fn pytest(requirements: &str) -> Command {
         .args(["-p", "sluice.pytest_plugin"])
         .current_dir(PACKAGE)
         .env("PYTHONPATH", &*SITE)
+        .env(
+            "HYPOTHESIS_STORAGE_DIRECTORY",
+            SITE.with_file_name("hypothesis"),
+        )
         .env("PYTHONDONTWRITEBYTECODE", "1")
         // Else this folder would be looked in first, where the package lacks its library.
         .env("PYTHONSAFEPATH", "1")
@@ -35,6 +40,10 @@ fn pytest(requirements: &str) -> Command {
 fn show(output: &std::process::Output) {
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{}", text.lines().last().unwrap_or_default());
+    // Written directly, because the test harness hides the output of `eprintln!` for a test that passes.
+    for line in text.lines().filter(|line| line.contains("NOT TESTED")) {
+        writeln!(std::io::stderr(), "warning: {line}").unwrap();
+    }
 }
 
 #[test]
