@@ -221,6 +221,11 @@ impl Slots {
         self.end();
     }
 
+    /// Releases them with a warning that names the line that acquired.
+    fn _abandon(&self, py: Python<'_>, cause: &str) -> PyResult<()> {
+        self.held.abandon(py, cause)
+    }
+
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
         slf.get().check(slf.py())?;
         Ok(slf)

@@ -10,7 +10,8 @@ import math
 import pickle
 import signal
 import uuid
-from collections.abc import Iterator
+import warnings
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, nullcontext
 from typing import Any
@@ -144,6 +145,27 @@ def test_a_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> No
             _ = signal.SIGUSR1 in TRIPWIRE
         until(client, key, 0, 0)
         assert retained.tb
+
+
+def test_a_collected_block_warns(sluice_limits: SetLimits) -> None:
+    client = sluice_limits({"gpu": 1})
+
+    def rows() -> Generator[None, None, None]:
+        with sync.concurrency("gpu"):
+            yield
+
+    async def enter_and_drop() -> None:
+        await theirs_async.concurrency("gpu").__aenter__()
+        await asyncio.to_thread(until, client, "gpu", 0, 0)
+
+    with warnings.catch_warnings(record=True) as warned:
+        warnings.simplefilter("always")
+        # A generator that is closed ends its block normally.
+        next(rows())
+        sync.concurrency("gpu", strict=True).__enter__()
+        asyncio.run(enter_and_drop())
+    assert [it.filename for it in warned if "released gpu=1" in str(it.message)] == [__file__] * 2
+    until(client, "gpu", 0, 0)
 
 
 def test_another_thread_closes_an_exit_stack(sluice_limits: SetLimits) -> None:

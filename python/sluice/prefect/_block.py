@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import traceback as tracebacks
 from collections.abc import Callable, Generator
 from types import TracebackType
 from typing import Any, Generic, ParamSpec, TypeVar, cast
 
+from sluice import Slots
 from sluice._decorator import decorate_sync
 from sluice._sluice import Guard
 
 F = TypeVar("F", bound=Callable[..., Any])
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+class _Aborted(BaseException):
+    """Ends a block's generator. Unlike `close()`, this cannot be mistaken for garbage collection."""
 
 
 class Block(Guard, Generic[T]):
@@ -33,10 +39,18 @@ class Block(Guard, Generic[T]):
         return self._manager.__exit__(kind, error, traceback)
 
     def _abort(self) -> None:
-        self._generator.close()
+        with contextlib.suppress(_Aborted):
+            self._generator.throw(_Aborted())
 
     def __call__(self, function: F) -> F:
         return cast(F, decorate_sync(lambda: Block(self._start), function))
+
+
+def warn_if_collected(slots: Slots, error: GeneratorExit) -> None:
+    """Releases with a warning if the garbage collector raised `error`, and so no application frame saw it."""
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in tracebacks.walk_tb(error.__traceback__))
+    if all(module.startswith("sluice.") for module in modules):
+        slots._abandon("its context manager was garbage-collected while it was entered; use `with`")
 
 
 def guarded(function: Callable[P, Generator[T, None, None]]) -> Callable[P, Block[T]]:

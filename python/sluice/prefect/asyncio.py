@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING
 
 from prefect.concurrency.asyncio import AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError
@@ -11,6 +11,7 @@ from prefect.concurrency.asyncio import AcquireConcurrencySlotTimeoutError, Conc
 import sluice
 from sluice._aio import settled
 
+from ._block import warn_if_collected
 from ._common import Asked, holder_of, if_missing, lease_of
 
 if TYPE_CHECKING:
@@ -64,11 +65,12 @@ async def held(asked: Asked, request: sluice.Request, *, fails: bool) -> AsyncGe
         await look(asked)
         keys = [key for key in asked.keys if key not in slots.missing]
         events = asked.emit("acquired", keys)
-        if fails:
-            async with slots:
+        async with slots if fails else nullcontext():
+            try:
                 yield slots
-        else:
-            yield slots
+            except GeneratorExit as error:
+                warn_if_collected(slots, error)
+                raise
     finally:
         asked.end(slots)
         asked.emit("released", keys, events)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Generator
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 import sluice
 
-from ._block import guarded
+from ._block import guarded, warn_if_collected
 from ._common import Asked, holder_of, if_missing, lease_of
 
 if TYPE_CHECKING:
@@ -61,11 +62,12 @@ def held(asked: Asked, request: sluice.Request, *, fails: bool) -> Generator[slu
         look(asked)
         keys = [key for key in asked.keys if key not in slots.missing]
         events = asked.emit("acquired", keys)
-        if fails:
-            with slots:
+        with slots if fails else nullcontext():
+            try:
                 yield slots
-        else:
-            yield slots
+            except GeneratorExit as error:
+                warn_if_collected(slots, error)
+                raise
     finally:
         asked.end(slots)
         asked.emit("released", keys, events)
