@@ -2360,6 +2360,7 @@ webhooks:
     - v1
     operations:
     - CREATE
+    - UPDATE
     resources:
     - jobs
   matchConditions:
@@ -2369,6 +2370,20 @@ webhooks:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/attempt']
         .exists(k, k in object.metadata.?annotations.orValue({}))
     name: concerns-sluice
+  - expression: |-
+      request.operation == 'CREATE' || object.spec.?podReplacementPolicy.orValue('') != 'Failed' && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice' && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
+      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))))
+    name: created-or-replaces-stopping-pods
 - name: job-attempt.sluice.dev
   clientConfig:
     service: {name: sluice-webhook, namespace: sluice-system, path: /job-attempt, port: 443}
@@ -3444,7 +3459,7 @@ spec:
     reason: Forbidden
 ---
 # Warns about Jobs whose own annotations have no effect, because another controller starts the Job, and when a Job that has its
-# slots is suspended. It refuses nothing.
+# slots is suspended, and about a podReplacementPolicy other than Failed. It refuses nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3490,6 +3505,19 @@ spec:
     message: >-
       another controller starts this Job, so its annotations of sluice.dev have no effect: write them into
       spec.template.metadata.annotations, and each pod waits for its own slots
+  # The policy "job-gate" has overridden the field by now, but the annotation of kubectl still has the manifest.
+  - expression: >-
+      request.operation != 'CREATE' || !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+      || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
+      && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .contains('"podReplacementPolicy":"TerminatingOrFailed"')
+    message: >-
+      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a stopping pod and its replacement would use
+      the same slots. Sluice has set that value; write it into the manifest
 ---
 # Checks the annotations of Jobs that ask for slots as a whole, by the grammar of pods: when such a Job is created, and when
 # its annotations are edited. A Job whose pod template asks is none of them; the policy "template" judges that.

@@ -2501,6 +2501,10 @@ spec:
 # Suspends and labels every created Job that asks for slots or locks as a whole. Its pods are created when it has them all.
 #
 # A Job that was exported brings the record of its former grant. The record says nothing about the new Job, so it is removed.
+#
+# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still stopping, and both would use
+# the same slots. The API server applies its default before admission, so an explicit TerminatingOrFailed is overridden too. The
+# field is mutable: an update that resets it, or that turns a Job into a whole Job, gets this mutation and no other.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2517,7 +2521,7 @@ spec:
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
-      operations: [CREATE]
+      operations: [CREATE, UPDATE]
       resources: [jobs]
   matchConditions:
   - name: served
@@ -2526,7 +2530,26 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/attempt']
         .exists(k, k in object.metadata.?annotations.orValue({}))
+  - name: created-or-replaces-stopping-pods
+    expression: >-
+      request.operation == 'CREATE'
+      || object.spec.?podReplacementPolicy.orValue('') != 'Failed'
+      && request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
+      && (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))))
+      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !(oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in oldObject.metadata.?labels.orValue({}))
+        && !oldObject.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))))
   variables:
+  - name: creates
+    expression: request.operation == 'CREATE'
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
   - name: asks
@@ -2540,16 +2563,20 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, k in variables.annotations)
+        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, variables.creates && k in variables.annotations)
           .map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        !variables.asks ? [] :
+        !variables.creates || !variables.asks ? [] :
         [has(object.metadata.labels)
          ? JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}
          : JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}},
          JSONPatch{op: 'add', path: '/spec/suspend', value: true}]
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        !variables.asks ? [] : [JSONPatch{op: 'add', path: '/spec/podReplacementPolicy', value: 'Failed'}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicyBinding
@@ -3630,7 +3657,7 @@ spec:
     reason: Forbidden
 ---
 # Warns about Jobs whose own annotations have no effect, because another controller starts the Job, and when a Job that has its
-# slots is suspended. It refuses nothing.
+# slots is suspended, and about a podReplacementPolicy other than Failed. It refuses nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3676,6 +3703,19 @@ spec:
     message: >-
       another controller starts this Job, so its annotations of sluice.dev have no effect: write them into
       spec.template.metadata.annotations, and each pod waits for its own slots
+  # The policy "job-gate" has overridden the field by now, but the annotation of kubectl still has the manifest.
+  - expression: >-
+      request.operation != 'CREATE' || !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
+      || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
+      && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .contains('"podReplacementPolicy":"TerminatingOrFailed"')
+    message: >-
+      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a stopping pod and its replacement would use
+      the same slots. Sluice has set that value; write it into the manifest
 ---
 # Checks the annotations of Jobs that ask for slots as a whole, by the grammar of pods: when such a Job is created, and when
 # its annotations are edited. A Job whose pod template asks is none of them; the policy "template" judges that.

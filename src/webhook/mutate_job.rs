@@ -23,7 +23,18 @@ pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
         patch.push(set(job, "labels", names::MANAGED, names::MANAGED_VALUE));
     }
     patch.extend(suspended(job));
+    patch.extend(replace_only_failed(job));
     patch
+}
+
+/// The part of the policy "job-gate" that also applies to updates: a pod is not replaced while it is still stopping, because
+/// both pods would use the same slots.
+pub(super) fn replace_only_failed(job: &Value) -> Vec<PatchOperation> {
+    let path = "/spec/podReplacementPolicy";
+    match job.pointer(path).and_then(Value::as_str) {
+        Some("Failed") => Vec::new(),
+        _ => vec![add(path, "Failed".into())],
+    }
 }
 
 /// The policy "job-attempt": a waiting Job stays suspended, and an edit of its request raises its attempt. A Job that runs comes
@@ -84,6 +95,7 @@ mod tests {
                 "-/metadata/annotations/sluice.dev~1granted",
                 "/metadata/labels={\"sluice.dev/managed\":\"true\"}",
                 "/spec/suspend=true",
+                "/spec/podReplacementPolicy=\"Failed\"",
             ]
         );
         // If the pod template asks too, only the template counts.

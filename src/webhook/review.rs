@@ -48,7 +48,8 @@ pub(super) fn answer(path: &str, body: &[u8]) -> Result<Vec<u8>, Unanswerable> {
     let patch = match path {
         "/gate" => mutate::gate(&request.object),
         "/attempt" => mutate::attempt(&request.old_object, &request.object),
-        "/job-gate" => mutate_job::gate(&request.object),
+        "/job-gate" if request.old_object.is_null() => mutate_job::gate(&request.object),
+        "/job-gate" => mutate_job::replace_only_failed(&request.object),
         "/job-attempt" => mutate_job::attempt(&request.old_object, &request.object),
         "/claim-user" => mutate::claim_user(&request.object, &request.user_info.username),
         _ => return Err(Unanswerable::UnknownPath(path.to_owned())),

@@ -4,7 +4,7 @@
 #   name      of the case, and of the Job
 #   metadata  of the Job, merged into its own
 #   template  metadata of its pod template
-#   whole     it is suspended and labelled when it is created, and the controller grants it slots
+#   whole     it is suspended, labelled and given podReplacementPolicy: Failed when it is created, and the controller grants it slots
 
 - {name: slots, metadata: {annotations: {sluice.dev/slots: gpu=8}}, whole: true}
 - {name: locks, metadata: {annotations: {sluice.dev/locks: deploy}}, whole: true}

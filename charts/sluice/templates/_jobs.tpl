@@ -17,6 +17,12 @@ controller that is no CronJob. */}}
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
 {{- end -}}
 
+{{/* The Job requests slots as a whole, and has the label by which the controller watches it. */}}
+{{- define "sluice.job.managed" -}}
+({{ . }}.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && {{ include "sluice.job.asks" . }})
+{{- end -}}
+
 {{/* CEL: an unchanged manifest with `suspend: true` is applied again, as kubectl and Argo CD do, to a Job that has its slots. The
 annotation in which both store the manifest says so. An edit, a patch or a changed manifest suspends the Job. */}}
 {{- define "sluice.job.again" -}}

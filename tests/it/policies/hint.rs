@@ -158,6 +158,17 @@ async fn what_is_outside_the_pod_template_is_warned_of() {
     );
 }
 
+#[tokio::test]
+async fn an_overridden_pod_replacement_policy_is_warned_of() {
+    let world = World::hints("hint-replacement").await;
+    let mut job = workload("Job", "train", &json!({}));
+    job["metadata"]["annotations"] = json!({"sluice.dev/slots": "gpu"});
+    assert_eq!(world.warned(&job), "");
+    job["spec"]["podReplacementPolicy"] = "TerminatingOrFailed".into();
+    let said = world.warned(&job);
+    assert!(said.contains("Sluice has set that value"), "{said}");
+}
+
 /// Group and kind of objects of other tools.
 const TOOLS: [(&str, &str); 3] = [
     ("jobset.x-k8s.io", "JobSet"),

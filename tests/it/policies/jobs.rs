@@ -13,6 +13,7 @@ use crate::chart::helm::RELEASE;
 by_policy_and_webhook! {
     jobs_that_ask_are_suspended,
     a_copy_of_a_job_asks_anew,
+    a_whole_job_replaces_only_failed_pods,
     a_manifest_that_is_applied_again_leaves_a_job_waiting,
     edits_of_a_waiting_job_raise_its_attempt,
     a_manifest_that_suspends_is_applied_again,
@@ -55,7 +56,44 @@ async fn jobs_that_ask_are_suspended(world: World) {
         }
         let made = world.create(&world.dev(), &job).await.unwrap();
         assert_eq!(waits(&made), case["whole"], "{case}");
+        assert_eq!(replaces_only_failed(&made), case["whole"], "{case}");
     }
+}
+
+fn replaces_only_failed(job: &DynamicObject) -> bool {
+    job.data["spec"]["podReplacementPolicy"] == "Failed"
+}
+
+async fn a_whole_job_replaces_only_failed_pods(world: World) {
+    let dev = world.dev();
+    let mut explicit = job("explicit");
+    explicit["spec"]["podReplacementPolicy"] = "TerminatingOrFailed".into();
+    assert!(replaces_only_failed(
+        &world.create(&dev, &explicit).await.unwrap()
+    ));
+    let reapplied = json!({"spec": {"podReplacementPolicy": "TerminatingOrFailed"}});
+    let written = edit(&world, &dev, "explicit", &reapplied).await.unwrap();
+    assert!(replaces_only_failed(&written) && waits(&written));
+
+    // The mutations for a new Job must not apply to a running one.
+    let grant = json!({"metadata": {"annotations": {"sluice.dev/granted": "{}"}}, "spec": {"suspend": false}});
+    let controller = world.controller().await;
+    edit(&world, &controller, "explicit", &grant).await.unwrap();
+    for reset in [reapplied, json!({"spec": {"podReplacementPolicy": null}})] {
+        let written = edit(&world, &dev, "explicit", &reset).await.unwrap();
+        assert!(replaces_only_failed(&written), "{reset}");
+        assert_eq!(written.data["spec"]["suspend"], false, "{reset}");
+        assert_eq!(annotation(&written, "sluice.dev/granted"), Some("{}"));
+    }
+
+    let plain = workload("Job", "later", &json!({}));
+    assert!(!replaces_only_failed(
+        &world.create(&dev, &plain).await.unwrap()
+    ));
+    let mut whole = annotated("sluice.dev/slots", "gpu");
+    whole["metadata"]["labels"] = json!({"sluice.dev/managed": "true"});
+    let written = edit(&world, &dev, "later", &whole).await.unwrap();
+    assert!(replaces_only_failed(&written));
 }
 
 async fn a_copy_of_a_job_asks_anew(world: World) {

@@ -10,7 +10,8 @@ use crate::support::{Fault, PodFacts as _, Space, World};
 /// What admission makes of a Job that asks for slots; `change` changes its spec.
 async fn job(world: &Space, name: &str, asks: Value, change: impl FnOnce(&mut Value)) {
     let pod = world.pod("unused").ungated().run_for("100ms");
-    let mut spec = json!({"suspend": true, "template": pod.template()});
+    let mut spec =
+        json!({"suspend": true, "podReplacementPolicy": "Failed", "template": pod.template()});
     change(&mut spec);
     let labels = json!({"sluice.dev/managed": "true"});
     let job = json!({"apiVersion": "batch/v1", "kind": "Job",
@@ -214,6 +215,41 @@ async fn a_job_that_is_suspended_keeps_its_slots() {
     suspend(false).await;
     delete(&world, "a", PropagationPolicy::Foreground).await;
     complete(&world, "b").await;
+    world.finish().await;
+}
+
+/// Admission sets `podReplacementPolicy`. This checks that the Job controller then waits in both cases.
+#[tokio::test]
+async fn a_stopping_pod_of_a_job_is_not_replaced() {
+    let world = World::with_limit("job-replaced", "gpu", 1).await;
+    job(&world, "a", slots("gpu"), slow).await;
+    let only_pod = async |what: &str, is_wanted: &dyn Fn(&str, bool) -> bool| {
+        let found = std::cell::RefCell::new(String::new());
+        let is_found = async || {
+            let mut pods = world.all_pods().await;
+            pods.retain(|pod| !pod.is_terminal());
+            assert!(pods.len() <= 1, "two pods use one slot: {pods:?}");
+            pods.pop().is_some_and(|pod| {
+                let is_running = pod.phase() == "Running";
+                found.replace(pod.metadata.name.unwrap());
+                is_running && is_wanted(&found.borrow(), pod.metadata.deletion_timestamp.is_some())
+            })
+        };
+        world.within(60, what, is_found).await;
+        found.into_inner()
+    };
+    let first = only_pod("the first pod", &|_, _| true).await;
+    world.kubectl(&format!("delete pod {first} --wait=false"));
+    let second = only_pod("the second pod", &|name, _| name != first).await;
+    let suspend = async |suspend: bool| {
+        let patch = Patch::Merge(json!({"spec": {"suspend": suspend}}));
+        let (jobs, params) = (world.api::<Job>(), PatchParams::default());
+        jobs.patch("a", &params, &patch).await.unwrap();
+    };
+    suspend(true).await;
+    only_pod("the second pod to stop", &|_, is_stopping| is_stopping).await;
+    suspend(false).await;
+    only_pod("the third pod", &|name, _| name != second).await;
     world.finish().await;
 }
 

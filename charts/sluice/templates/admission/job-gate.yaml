@@ -2,6 +2,10 @@
 # Suspends and labels every created Job that asks for slots or locks as a whole. Its pods are created when it has them all.
 #
 # A Job that was exported brings the record of its former grant. The record says nothing about the new Job, so it is removed.
+#
+# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still stopping, and both would use
+# the same slots. The API server applies its default before admission, so an explicit TerminatingOrFailed is overridden too. The
+# field is mutable: an update that resets it, or that turns a Job into a whole Job, gets this mutation and no other.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -14,7 +18,7 @@ spec:
     resourceRules:
     - apiGroups: [batch]
       apiVersions: [v1]
-      operations: [CREATE]
+      operations: [CREATE, UPDATE]
       resources: [jobs]
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
@@ -22,7 +26,16 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/attempt']
         .exists(k, k in object.metadata.?annotations.orValue({}))
+  - name: created-or-replaces-stopping-pods
+    expression: >-
+      request.operation == 'CREATE'
+      || object.spec.?podReplacementPolicy.orValue('') != 'Failed'
+      && request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
+      && {{ include "sluice.job.managed" "object" }}
+      && (oldObject.spec.?podReplacementPolicy.orValue('') == 'Failed' || !{{ include "sluice.job.managed" "oldObject" }})
   variables:
+  - name: creates
+    expression: request.operation == 'CREATE'
   - name: annotations
     expression: object.metadata.?annotations.orValue({})
   - name: asks
@@ -32,16 +45,20 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, k in variables.annotations)
+        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, variables.creates && k in variables.annotations)
           .map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        !variables.asks ? [] :
+        !variables.creates || !variables.asks ? [] :
         [has(object.metadata.labels)
          ? JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}
          : JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}},
          JSONPatch{op: 'add', path: '/spec/suspend', value: true}]
+  - patchType: JSONPatch
+    jsonPatch:
+      expression: >-
+        !variables.asks ? [] : [JSONPatch{op: 'add', path: '/spec/podReplacementPolicy', value: 'Failed'}]
 ---
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicyBinding

@@ -1,6 +1,6 @@
 {{- if .Values.admission.guards }}
 # Warns about Jobs whose own annotations have no effect, because another controller starts the Job, and when a Job that has its
-# slots is suspended. It refuses nothing.
+# slots is suspended, and about a podReplacementPolicy other than Failed. It refuses nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -41,6 +41,15 @@ spec:
     message: >-
       another controller starts this Job, so its annotations of sluice.dev have no effect: write them into
       spec.template.metadata.annotations, and each pod waits for its own slots
+  # The policy "job-gate" has overridden the field by now, but the annotation of kubectl still has the manifest.
+  - expression: >-
+      request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
+      || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
+      && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .contains('"podReplacementPolicy":"TerminatingOrFailed"')
+    message: >-
+      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a stopping pod and its replacement would use
+      the same slots. {{ if include "sluice.mutates" . }}Sluice has set that value{{ else }}This cluster does not set it{{ end }}; write it into the manifest
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
