@@ -23,6 +23,7 @@ use crate::cli::run::guardian::itself;
 use crate::cli::run::processes::Process;
 use crate::cli::run::signals::Signals;
 use crate::cli::run::wait::interrupted;
+use crate::cli::run::warnings;
 use crate::cli::run::words::messages;
 pub(super) use keeper::{NAME, run as keep};
 use line::Line;
@@ -244,6 +245,7 @@ impl HelperProcess {
             match line {
                 Some(Line::Waiting(_)) if quiet => {}
                 Some(Line::Waiting(reason)) => output::tell(reason),
+                Some(Line::Warning(warning)) => warnings::print(&warning),
                 Some(Line::Granted(acquired)) => return Ok(acquired),
                 Some(Line::Failed { code, message }) => return Err(ended(code, message)),
                 None => {

@@ -1,5 +1,7 @@
 //! `sluice create`: creates a limit or a lock. The server's defaults apply to everything that is not given.
 
+use std::collections::BTreeMap;
+
 use kube::api::{DynamicObject, PostParams};
 use serde_json::{Map, Value, json};
 
@@ -12,6 +14,7 @@ use crate::cli::look::remedy::set_slots;
 use crate::cli::look::target::anywhere;
 use crate::cli::look::{Named, Scope, Server, kind, limits, owned, words};
 use crate::cli::output::{Format, Output};
+use crate::cli::run::warnings;
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Arguments of `sluice create`.
@@ -94,6 +97,9 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .named
         .target(arguments.scope.named().unwrap_or_default())?;
     let mut manifest = manifest(&arguments, &target).map_err(CliError::Usage)?;
+    for warning in ineffective(&arguments) {
+        warnings::print(&warning);
+    }
     if arguments.dry_run {
         let as_yaml = Output {
             format: match arguments.output.format {
@@ -126,6 +132,31 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         format!("{target} is created{with}\n")
     };
     arguments.output.one(&created, text)
+}
+
+/// Returns a warning for each option that another option cancels.
+fn ineffective(arguments: &Arguments) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if arguments.reserve_after_seconds.is_some() && arguments.order.as_deref() == Some("Strict") {
+        warnings.push("--reserve-after-seconds has no effect with --order Strict".to_owned());
+    }
+    let policy = arguments.release_policy.as_deref();
+    if arguments.settle_seconds.is_some() && policy == Some("Confirmed") {
+        warnings.push("--settle-seconds has no effect with --release-policy Confirmed".to_owned());
+    }
+    let mut overrides = BTreeMap::new();
+    for (worker, slots) in arguments
+        .overrides
+        .iter()
+        .filter_map(|it| it.split_once('='))
+    {
+        if let Some(earlier) = overrides.insert(worker, slots).filter(|it| *it != slots) {
+            warnings.push(format!(
+                "--override {worker}={earlier} has no effect, because --override {worker}={slots} follows it"
+            ));
+        }
+    }
+    warnings
 }
 
 fn exists(target: &LimitKey) -> String {
@@ -390,6 +421,11 @@ mod tests {
             ("gpu --slots 3 --decay 2", "no '/'"),
             ("gpu --slots 3 --decay x/1s", "not a number"),
             ("gpu --slots 3 --decay 2/500ms", "whole seconds"),
+            ("gpu --slots 3 --decay 2/1500ms", "whole seconds"),
+            ("gpu --slots 3 --decay 0.5/1s", "not a number"),
+            ("gpu --slots 2.5", "2.5"),
+            ("gpu --slots 3 --lease 15.5", "15.5"),
+            ("gpu --slots 3 --lock-delay 500ms", "500ms"),
             ("lock/deploy --decay 2/1s", "is a lock"),
             ("lock/deploy --sharing Fair", "is a lock"),
         ] {

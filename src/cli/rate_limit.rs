@@ -8,7 +8,7 @@ use crate::cli::look::{Named, Scope};
 use crate::cli::run::ask::Ask;
 use crate::cli::run::backend::Backend;
 use crate::cli::run::signals::Signals;
-use crate::cli::run::{ask, wait};
+use crate::cli::run::{ask, wait, warnings};
 use crate::ledger::LimitKind;
 
 /// Arguments of `sluice rate-limit`.
@@ -51,7 +51,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let mut signals = Signals::listen()?;
     // Report an invalid key before a server is asked.
     arguments.named.target("")?;
-    let backend = Backend::open(&arguments.scope, None).await?;
+    let backend = Backend::open(&arguments.scope, None, warnings::print).await?;
     let target = arguments.named.target(backend.namespace())?;
     if target.kind == LimitKind::Lock {
         let why = format!("{target} is a lock: only limits have rates");
@@ -72,6 +72,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
         holder: ask::purpose("sluice rate-limit"),
         if_missing: arguments.if_missing.into(),
         only_latest: None,
+        warnings: Vec::new(),
     };
     let (taking, quiet) = (backend.take(&ask), arguments.quiet);
     let taken = wait::shown(taking, &backend, &ask, &mut signals, quiet).await;

@@ -22,6 +22,7 @@ use crate::cli::instead;
 use crate::cli::look::target::{self, anywhere};
 use crate::cli::look::{ObjectName, Scope, Server, kind, limits, request, rows, words};
 use crate::cli::output;
+use crate::cli::run::warnings;
 use crate::cli::until;
 use crate::controller::translate;
 use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name, Uid};
@@ -87,6 +88,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let server = arguments.scope.open().await?;
     let deadline = until::deadline(arguments.wait_seconds);
     if let Some(name) = claim {
+        for (flag, is_given) in [("--force", arguments.force), ("--lock", arguments.lock)] {
+            if is_given {
+                warnings::print(&format!("{flag} has no effect without --holder"));
+            }
+        }
         if arguments.claim.is_some() && empty_handed::has_inherited(&name) {
             let name: &str = &name;
             output::warn(&[format!(

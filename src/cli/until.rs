@@ -4,12 +4,10 @@ use std::time::{Duration, Instant};
 
 /// Pause between two looks at the server.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// Longest that a command waits, in seconds.
-const WAIT_SECONDS_MAX: u64 = 3_600;
 
-/// The moment after this many seconds, at most after an hour.
+/// Returns the moment after this many seconds. More than 136 years are cut to that, so that the sum cannot overflow.
 pub(super) fn deadline(seconds: u64) -> Instant {
-    Instant::now() + Duration::from_secs(seconds.min(WAIT_SECONDS_MAX))
+    Instant::now() + Duration::from_secs(seconds.min(u64::from(u32::MAX)))
 }
 
 /// Calls `look` until it returns a value. `None` if the deadline passes first.

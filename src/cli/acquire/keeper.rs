@@ -36,7 +36,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
         return Ok(exit::USAGE);
     };
     let dismissed = listen();
-    let backend = match Backend::open(&arguments.how.scope, None).await {
+    let warn = |warning: &str| drop(told(&Line::Warning(warning.to_owned())));
+    let backend = match Backend::open(&arguments.how.scope, None, warn).await {
         Ok(backend) => backend,
         Err(error) => return failed(&error),
     };
@@ -107,7 +108,6 @@ async fn keep(
 /// Waits for the grant, and reports why the request still waits.
 async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliError> {
     let ask = arguments.asked.ask(&purpose(arguments.parent))?;
-    let ask = backend.of_worker(ask).await?;
     let since = Instant::now();
     let mut said = String::new();
     let mut acquired = std::pin::pin!(backend.acquire(&ask));

@@ -10,6 +10,8 @@ use super::Acquired;
 pub(super) enum Line {
     /// Why the request still waits.
     Waiting(String),
+    /// An option does not have its full effect.
+    Warning(String),
     /// The request is granted.
     Granted(Acquired),
     /// The request has failed, and the keeper ends.

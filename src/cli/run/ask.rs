@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
-use crate::api::duration::parse_duration;
+use crate::api::duration::{BadDuration, parse_duration};
 use crate::api::request::{Amount, Mention};
 use crate::api::{ClaimIfMissing, names, request};
 use crate::cli::error::CliError;
@@ -30,8 +30,8 @@ pub(in crate::cli) struct TermsArgs {
     /// Longest time to wait, such as 90s or 1h30m. 0 tries once. Without it, there is no limit.
     #[arg(long, value_name = "TIME")]
     timeout: Option<String>,
-    /// How long the slots stay taken after this process is killed or disconnected, at least 15s. By default the value
-    /// of the limit, else 60s.
+    /// How long the slots stay taken after this process is killed or disconnected, at least 15s and at most the value
+    /// of the limit. By default that value, else 60s.
     #[arg(long, value_name = "TIME")]
     lease: Option<String>,
     /// Worker whose slots to take, for limits with perWorker.
@@ -84,6 +84,8 @@ pub(in crate::cli) struct Ask {
     pub(in crate::cli) holder: String,
     pub(in crate::cli) if_missing: ClaimIfMissing,
     pub(in crate::cli) only_latest: Option<String>,
+    /// Options that could not be applied as given.
+    pub(in crate::cli) warnings: Vec<String>,
 }
 
 impl RequestArgs {
@@ -141,6 +143,11 @@ impl RequestArgs {
                 CliError::Usage(format!("--only-latest: {why}{hint}"))
             })
         });
+        let is_long = |it: &&String| it.chars().count() > MAX_HOLDER_LENGTH;
+        let truncated = terms.holder.iter().filter(is_long);
+        let warnings = truncated
+            .map(|_| format!("--holder is truncated to {MAX_HOLDER_LENGTH} characters"))
+            .collect();
         let holder = terms.holder.unwrap_or_else(|| purpose.to_owned());
         Ok(Ask {
             mentions: spec.mentions,
@@ -151,6 +158,7 @@ impl RequestArgs {
             holder: holder.chars().take(MAX_HOLDER_LENGTH).collect(),
             if_missing: terms.if_missing.into(),
             only_latest: only_latest.transpose()?,
+            warnings,
         })
     }
 }
@@ -166,7 +174,9 @@ fn as_name(text: &str) -> String {
 /// Reads the value of `--timeout`, which may be 0.
 pub(in crate::cli) fn timeout(said: Option<&str>) -> Result<Option<Duration>, CliError> {
     match said {
-        Some("0" | "0s") => Ok(Some(Duration::ZERO)),
+        Some(text) if text == "0" || parse_duration(text) == Err(BadDuration::Zero) => {
+            Ok(Some(Duration::ZERO))
+        }
         said => said.map(|text| time("--timeout", text)).transpose(),
     }
 }
@@ -277,7 +287,12 @@ mod tests {
             with("1m30s", "1m").unwrap().timeout,
             Some(Duration::from_secs(90))
         );
+        for (timeout, millis) in [("0ms", 0), ("1500ms", 1_500)] {
+            let expected = Some(Duration::from_millis(millis));
+            assert_eq!(with(timeout, "15s").unwrap().timeout, expected);
+        }
         for (timeout, lease, why) in [
+            ("0.5s", "15s", "--timeout 0.5s"),
             ("soon", "15s", "--timeout soon"),
             ("1s", "14s", "from 15 s"),
             ("1s", "15s500ms", "whole seconds"),

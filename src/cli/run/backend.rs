@@ -12,6 +12,7 @@ use super::ask::{Ask, key};
 use super::held::{DRAIN, Held};
 use super::refused;
 use super::wait::SILENT;
+use super::warnings::{self, Warn};
 use crate::api::request::{Amount, Mention, MentionKind};
 use crate::cli::error::{CliError, ended};
 use crate::cli::exit;
@@ -26,6 +27,9 @@ use crate::ledger::{LimitKey, LimitKind};
 /// expires.
 const DRAIN_OF_NOTHING: Duration = Duration::from_secs(1);
 
+/// Shortest time allowed for connecting. A short `--timeout` must not fail where `--timeout 0` succeeds.
+const CONNECT_MIN: Duration = Duration::from_secs(1);
+
 /// How often a waiting command looks whether a controller is at work. Many may wait at the same time.
 const IDLE_EVERY: Duration = Duration::from_secs(30);
 
@@ -36,6 +40,7 @@ pub(in crate::cli) struct Backend {
     config: Config,
     namespace: String,
     pod: Option<Pod>,
+    warn: Warn,
     connected: OnceCell<Connected>,
     /// Whether something is held, so that closing waits longer for its release.
     granted: Arc<AtomicBool>,
@@ -50,14 +55,20 @@ struct Connected {
 }
 
 impl Backend {
-    /// If `pod` is given, slots are held for as long as that pod lives.
-    pub(in crate::cli) async fn open(scope: &Scope, pod: Option<Pod>) -> Result<Self, CliError> {
+    /// If `pod` is given, slots are held for as long as that pod lives. `warn` displays warnings about options.
+    pub(in crate::cli) async fn open(
+        scope: &Scope,
+        pod: Option<Pod>,
+        warn: Warn,
+    ) -> Result<Self, CliError> {
+        warnings::forward_from_sdk(warn);
         let (config, namespace) = scope.config().await?;
         Ok(Self {
             scope: scope.clone(),
             config,
             namespace,
             pod,
+            warn,
             connected: OnceCell::new(),
             granted: Arc::default(),
             idle: Mutex::default(),
@@ -97,6 +108,15 @@ impl Backend {
         match done {
             Ok(slots) => {
                 self.granted.store(true, Ordering::Relaxed);
+                if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
+                    && lease < requested
+                {
+                    (self.warn)(&format!(
+                        "--lease is lowered from {} s to {} s, the most that a requested limit or lock allows (spec.leaseDurationSeconds)",
+                        requested.as_secs(),
+                        lease.as_secs()
+                    ));
+                }
                 Ok(Held {
                     slots,
                     namespace: self.namespace().to_owned(),
@@ -143,14 +163,19 @@ impl Backend {
         let begun = Instant::now();
         let preparing = async {
             let connected = self.connected().await?;
-            Ok::<_, CliError>((connected, self.of_worker(ask.clone()).await?))
+            let resolved = self.of_worker(ask.clone()).await?;
+            for warning in &resolved.warnings {
+                (self.warn)(warning);
+            }
+            Ok::<_, CliError>((connected, resolved))
         };
         let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) else {
             return preparing.await;
         };
-        let prepared = tokio::time::timeout(timeout, preparing).await;
+        let allowed = timeout.max(CONNECT_MIN);
+        let prepared = tokio::time::timeout(allowed, preparing).await;
         let (connected, mut ask) = prepared.map_err(|_| {
-            let seconds = timeout.as_secs();
+            let seconds = allowed.as_secs_f64();
             let message = format!("{ask}: no connection to the API server within {seconds} s");
             ended(exit::FAILED, message)
         })??;
@@ -162,11 +187,12 @@ impl Backend {
 
     /// The same request, in which the limit of the worker replaces each family. Other limits stay as they are, as for
     /// pods with the label of a worker.
-    pub(in crate::cli) async fn of_worker(&self, mut ask: Ask) -> Result<Ask, CliError> {
+    async fn of_worker(&self, mut ask: Ask) -> Result<Ask, CliError> {
         let Some(worker) = ask.worker.take() else {
             return Ok(ask);
         };
         let server = &self.connected().await?.server;
+        let mut is_used = false;
         for mention in ask.mentions.iter_mut() {
             if mention.kind() == MentionKind::Lock {
                 continue;
@@ -176,7 +202,13 @@ impl Backend {
             if found.map_or(true, |it| it.as_ref().is_some_and(limits::is_family)) {
                 let bad = |why| CliError::Usage(format!("--worker {worker}: {why}"));
                 mention.key = mention.key.child(&worker).map_err(bad)?;
+                is_used = true;
             }
+        }
+        if !is_used {
+            ask.warnings.push(format!(
+                "--worker {worker} has no effect, because no requested limit has perWorker"
+            ));
         }
         Ok(ask)
     }

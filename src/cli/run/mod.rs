@@ -1,6 +1,6 @@
 //! `sluice run` and `sluice lock`: a command that runs only while slots and locks are held.
 //!
-//! - [`ask`], [`wait`]: the request, and what is shown while it waits;
+//! - [`ask`], [`wait`], [`warnings`]: the request, what is shown while it waits, and options without effect;
 //! - [`held`], [`backend`], [`refused`]: the slots that are held, the SDK behind them, and why a request was not
 //!   granted;
 //! - [`supervise`]: the command while it runs;
@@ -28,6 +28,7 @@ mod refused;
 pub(super) mod signals;
 mod supervise;
 pub(super) mod wait;
+pub(super) mod warnings;
 pub(super) mod witness;
 pub(super) mod words;
 
@@ -140,7 +141,7 @@ async fn run_while(asked: RequestArgs, ran: &Ran) -> Result<u8, CliError> {
     processes::bury_strangers();
     let mut signals = Signals::listen()?;
     signals.hear_held();
-    let backend = Backend::open(&ran.how.scope, pod).await?;
+    let backend = Backend::open(&ran.how.scope, pod, warnings::print).await?;
     let acquiring = backend.acquire(&ask);
     let quiet = ran.how.quiet;
     let done = match wait::shown(acquiring, &backend, &ask, &mut signals, quiet).await {

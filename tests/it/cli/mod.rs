@@ -15,6 +15,7 @@ mod live;
 mod log;
 mod look;
 mod lost;
+mod options;
 mod pod;
 mod recipes;
 mod release;

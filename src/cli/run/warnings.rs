@@ -1,0 +1,85 @@
+//! Warnings about options that are accepted but do not have their full effect.
+//!
+//! They go to standard error, also with `--quiet`. A keeper has no standard error, and sends them to `sluice acquire`.
+//! Tested below, and in `tests/it/cli/options.rs`.
+
+use std::fmt;
+
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Metadata, Subscriber};
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+use crate::cli::output;
+
+/// A function that displays a warning.
+pub(in crate::cli) type Warn = fn(&str);
+
+/// Prints a warning to standard error.
+pub(in crate::cli) fn print(warning: &str) {
+    output::tell(format_args!("warning: {warning}"));
+}
+
+/// Displays the SDK's warning that the controller has lowered the requested priority. The commands report the SDK's other
+/// problems themselves.
+pub(super) fn forward_from_sdk(warn: Warn) {
+    // This fails only if the warnings are forwarded already.
+    let _ = tracing::subscriber::set_global_default(subscriber(warn));
+}
+
+fn subscriber(warn: impl Fn(&str) + Send + Sync + 'static) -> impl Subscriber + Send + Sync {
+    let is_about_priority = |it: &Metadata<'_>| {
+        it.target() == "sluice::client" && it.fields().field("priority").is_some()
+    };
+    let filter = filter_fn(move |it| *it.level() == Level::WARN && is_about_priority(it));
+    let filter = filter.with_max_level_hint(Level::WARN);
+    tracing_subscriber::registry().with(Forward(warn).with_filter(filter))
+}
+
+struct Forward<F>(F);
+
+impl<S: Subscriber, F: Fn(&str) + 'static> Layer<S> for Forward<F> {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut text = Text::default();
+        event.record(&mut text);
+        (self.0)(&format!(
+            "--priority: {} ({})",
+            text.message,
+            text.fields.join(", ")
+        ));
+    }
+}
+
+#[derive(Default)]
+struct Text {
+    message: String,
+    fields: Vec<String>,
+}
+
+impl Visit for Text {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        match field.name() {
+            "message" => self.message = format!("{value:?}"),
+            name => self.fields.push(format!("{name}={value:?}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_priority_warning_of_the_sdk_is_forwarded() {
+        let (sender, shown) = std::sync::mpsc::channel();
+        let subscriber = subscriber(move |it| sender.send(it.to_owned()).unwrap());
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::warn!(target: "sluice::client", priority = 10, allowed = 0, "lowered");
+            tracing::warn!(target: "sluice::client", claim = "a", "not released");
+            tracing::debug!(target: "sluice::client", priority = 10, "created");
+            tracing::warn!(target: "kube", priority = 10, "throttled");
+        });
+        let shown: Vec<String> = shown.try_iter().collect();
+        assert_eq!(shown, ["--priority: lowered (priority=10, allowed=0)"]);
+    }
+}

@@ -1,0 +1,69 @@
+//! An option that is accepted but does not have its full effect causes a warning, and the command still succeeds.
+
+use serde_json::json;
+
+use super::acquire::script;
+use crate::support::World;
+use crate::support::tools::ended;
+
+#[tokio::test]
+async fn options_without_their_full_effect_cause_a_warning() {
+    let world = World::new("cli-options").await;
+    let spec = json!({"slots": 9, "leaseDurationSeconds": 20});
+    world.granting("gpu", spec).await;
+    let decay = json!({"slots": 1, "perSeconds": 1});
+    world
+        .granting("api", json!({"slots": 9, "decay": decay}))
+        .await;
+    world.lock("door").await;
+    world.family("build", 1).await;
+    let lease = "--lease is lowered from 60 s to 20 s";
+    let worker = "--worker w1 has no effect";
+    let create = "create new --slots 1 --dry-run";
+    for (command, rest, warning) in [
+        ("run", "--slots gpu --lease 1m -- true", lease),
+        ("acquire --parent $$", "--slots gpu --lease 1m", lease),
+        ("run", "--slots gpu --worker w1 -q -- true", worker),
+        ("lock door", "--worker w1 -- true", worker),
+        ("acquire --parent $$", "--slots gpu --worker w1", worker),
+        ("rate-limit api", "--worker w1", worker),
+        (
+            "lock door",
+            "--holder \"$(seq 500)\" -- true",
+            "--holder is truncated",
+        ),
+        (
+            "release",
+            "claim/$(sluice acquire -n $NS --parent $$ --lock door) --force",
+            "--force has no effect",
+        ),
+        (
+            create,
+            "--order Strict --reserve-after-seconds 5",
+            "--reserve-after-seconds has no effect",
+        ),
+        (
+            create,
+            "--release-policy Confirmed --settle-seconds 5",
+            "--settle-seconds has no effect",
+        ),
+        (
+            create,
+            "--per-worker --override w=1 --override w=2",
+            "--override w=1 has no effect",
+        ),
+        (
+            "run",
+            "--slots gpu,build --worker w1 --lease 20s -- true",
+            "",
+        ),
+        (create, "--reserve-after-seconds 5 --settle-seconds 5", ""),
+    ] {
+        let text = format!("sluice {command} -n $NS {rest}; exit");
+        let (code, _, said) = ended(&mut script(&world, &text));
+        assert_eq!(code, Some(0), "{text}: {said}");
+        let count = said.matches(&format!("warning: {warning}")).count();
+        assert_eq!(count, usize::from(!warning.is_empty()), "{text}: {said}");
+    }
+    world.finish().await;
+}
