@@ -3,7 +3,7 @@
 //! what stops or kills `sluice` does not reach the guardian.
 //!
 //! - When the command ends, the guardian reports how, and ends when `sluice` has read that. Processes that the command
-//!   leaves behind continue to run.
+//!   leaves behind continue to run. If a signal killed the command, the report waits for them ([`super::survivors`]).
 //! - When the slots are lost, or `sluice` is gone, the guardian asks the command and all processes that it has started
 //!   to end, and kills them before others can hold the slots. Orphans become children of the guardian, so it finds them
 //!   even in other process groups. It reports processes that it may not signal ([`super::reach`]).
@@ -31,6 +31,7 @@ use super::deadlines::{Due, Watch};
 use super::heard::{By, Hearing};
 use super::processes::{self, Process};
 use super::reach::Reach;
+use super::survivors::Survivors;
 use super::witness::Witness;
 use super::words::{self, ChildOrder, Step, Word, messages};
 use super::{descriptors, signals};
@@ -107,6 +108,7 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
             return Ok(None);
         }
     };
+    let survivors = Survivors::new();
     // This fails for the leader of a process group: a person has started the guardian by hand.
     let _ = setsid();
     // Only the command has them from now on, so they are closed when the command closes them.
@@ -124,6 +126,7 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
         watch: Watch::new(order.deadlines),
         has_lost: false,
         reach: Reach::new(clock::now()),
+        survivors,
         hearing: Hearing::default(),
         heard,
         witness: Some(witness),
@@ -199,9 +202,10 @@ struct Guard {
     has_told: bool,
     claim: String,
     watch: Watch,
-    /// `sluice` has said that the slots are lost, or is gone.
+    /// `sluice` has reported that the slots are lost, has requested a stop, or is gone.
     has_lost: bool,
     reach: Reach,
+    survivors: Survivors,
     hearing: Hearing,
     heard: signal_hook::iterator::Signals,
     witness: Option<Witness>,
@@ -218,15 +222,14 @@ impl Guard {
             rest = self.hearing.rest(now).map_or(rest, |it| it.min(rest));
             match news.recv_timeout(rest.max(Duration::from_millis(1))) {
                 Ok(Heard::Word(Word::Until(deadlines))) => self.watch.renewed(deadlines),
-                Ok(Heard::Word(Word::Lost) | Heard::Alone) => {
-                    self.has_lost = true;
-                    self.watch.lost(clock::now());
-                }
-                Ok(Heard::Word(Word::Signal(it))) => {
-                    if let Ok(signal) = it.try_into() {
-                        self.hearing.hear(By::Sluice, signal, clock::now());
+                Ok(Heard::Word(Word::Lost) | Heard::Alone) => self.stop(),
+                Ok(Heard::Word(Word::Signal(it))) => match it.try_into() {
+                    Ok(it) if self.survivors.is_reported() && signals::is_terminating(it) => {
+                        self.stop()
                     }
-                }
+                    Ok(signal) => self.hearing.hear(By::Sluice, signal, clock::now()),
+                    Err(_) => {}
+                },
                 Ok(Heard::Child(status)) => self.child(status),
                 Ok(Heard::Unnamed) => {
                     if self.ended.is_none() && Process::of(self.command).is_none() {
@@ -243,7 +246,7 @@ impl Guard {
                 self.refused(refused);
             }
             self.end_if_due();
-            if !self.watch.has_asked() {
+            if !self.watch.has_asked() && !self.has_survivors() {
                 self.tell_end();
             }
         }
@@ -251,6 +254,26 @@ impl Guard {
             witness.end();
         }
         self.tell_end();
+    }
+
+    /// Starts to terminate the command and all its processes.
+    fn stop(&mut self) {
+        self.has_lost = true;
+        self.watch.lost(clock::now());
+    }
+
+    /// Returns whether a signal has killed the command, and a process of it is still running.
+    fn has_survivors(&mut self) -> bool {
+        if self.has_told || !matches!(self.ended, Some(Step::Killed(_))) {
+            return false;
+        }
+        let Some(survivor) = self.survivors.find(&self.left()) else {
+            return false;
+        };
+        if self.survivors.should_report() {
+            self.say(Step::Survivor(survivor.as_raw()));
+        }
+        true
     }
 
     /// Reports once how the command has ended. If `sluice` is killed before it has read that, the slots are not

@@ -3,7 +3,7 @@
 //! - [`ask`], [`wait`], [`warnings`]: the request, what is shown while it waits, and options without effect;
 //! - [`held`], [`backend`], [`refused`]: the slots that are held, the SDK behind them, and why a request was not
 //!   granted;
-//! - [`supervise`]: the command while it runs;
+//! - [`supervise`]: the command while it runs; [`survivors`]: its processes after it was killed;
 //! - [`guardian`], [`guard`], [`words`]: the process that starts the command, reports how it ends, and stops it in
 //!   time;
 //! - [`signals`], [`heard`], [`witness`]: which signals the command gets, and which of them have already reached it;
@@ -27,6 +27,7 @@ mod reach;
 mod refused;
 pub(super) mod signals;
 mod supervise;
+mod survivors;
 pub(super) mod wait;
 pub(super) mod warnings;
 pub(super) mod witness;
@@ -48,6 +49,8 @@ CMD gets the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLUICE_
 Tokens look like db=1795255800000042,matlab=1795255800000007. They grow with every grant.
 CMD runs as it would without Sluice: with the same terminal, process group and signals. `sluice` ends when CMD ends, and
 as CMD ends. The slots are released then; processes that CMD leaves behind go on.
+If a signal kills CMD, `sluice` first holds the slots until the processes that CMD started have exited, except those in their
+own session. Another Ctrl-C or TERM stops them.
 If the slots are lost, Sluice sends CMD and all that it has started a TERM, and a KILL before anyone else can get the
 slots. This works even if `sluice` itself is stopped or killed.
 Sluice cannot stop what runs as another user. `sluice lock production -- sudo ./deploy.sh` says so at the start, and goes on if

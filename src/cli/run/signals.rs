@@ -32,7 +32,7 @@ const HEARD: [Signal; 9] = [
 const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
 /// How long a wait goes on before a signal can end it. The signal that has ended the command may arrive here a little
 /// later, and must not end the wait.
-const SOON: Duration = Duration::from_secs(1);
+pub(super) const SOON: Duration = Duration::from_secs(1);
 /// Signals within this time have come together: to a process that could not run, for example. The handler of the last one
 /// runs first, so their order is that of their numbers, in which the system delivers them.
 const TOGETHER: Duration = Duration::from_millis(5);
@@ -120,10 +120,7 @@ impl Signals {
     pub(in crate::cli) async fn end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
-            if matches!(
-                signal,
-                Signal::SIGHUP | Signal::SIGINT | Signal::SIGQUIT | Signal::SIGTERM
-            ) {
+            if is_terminating(signal) {
                 return signal;
             }
         }
@@ -142,6 +139,14 @@ impl Signals {
             _ = self.end() => None,
         }
     }
+}
+
+/// Returns whether a signal is a request to terminate.
+pub(super) fn is_terminating(signal: Signal) -> bool {
+    matches!(
+        signal,
+        Signal::SIGHUP | Signal::SIGINT | Signal::SIGQUIT | Signal::SIGTERM
+    )
 }
 
 /// The signals that have been received, each once.

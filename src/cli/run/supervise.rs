@@ -145,6 +145,7 @@ impl Run {
                     Some(Step::Stopped { signal, process }) => stopped(signal, process).await,
                     Some(Step::BeyondReach(process)) => self.beyond_reach(process),
                     Some(Step::Unheard(signal)) => unheard(signal),
+                    Some(Step::Survivor(process)) => survivor(process),
                     Some(Step::Overdue) => self.is_overdue = true,
                     Some(end) => {
                         self.guardian.say(Word::Done);
@@ -244,6 +245,14 @@ impl Run {
             tokio::time::sleep(LOOK_EVERY / 10).await;
         }
     }
+}
+
+/// Explains why `sluice` does not exit with its command.
+fn survivor(process: i32) {
+    output::tell(format_args!(
+        "the command was killed, but its {} is still running; holding the slots until it exits. To stop it, press Ctrl-C or send sluice a TERM",
+        Process::told(process)
+    ));
 }
 
 /// Reports a signal to `sluice` that could not be passed on.

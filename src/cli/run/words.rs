@@ -48,6 +48,8 @@ pub(super) enum Step {
     BeyondReach(i32),
     /// The command may not be sent this signal, which only `sluice` has received.
     Unheard(i32),
+    /// A signal has killed the command, but this process of it is still running, so the slots stay held.
+    Survivor(i32),
     /// The command was asked to end, because no renewal has come in time.
     Overdue,
 }
@@ -118,6 +120,7 @@ mod tests {
             Step::Killed(9),
             Step::BeyondReach(7),
             Step::Unheard(15),
+            Step::Survivor(7),
             Step::Overdue,
         ];
         let sent = [
