@@ -1,11 +1,12 @@
 //! `sluice acquire`: slots and locks for a script that goes on after this command. A keeper process, in a session of
-//! its own, acquires and renews them until `sluice release --claim`, or until the script's process (`--parent`) has
-//! ended.
+//! its own, acquires and renews them until `sluice release --claim`, or until the script's process (`--parent`) and its
+//! programs have exited.
 
-pub(super) mod empty_handed;
 mod keeper;
 mod line;
+pub(super) mod owner;
 mod parent;
+mod programs;
 pub(super) mod watcher;
 
 use std::io::Write as _;
@@ -47,22 +48,26 @@ Examples:
 `|| exit` ends the script when nothing is held. It needs a line of its own: after `eval \"$(sluice acquire ...)\"` or
 `export claim=$(sluice acquire ...)` a shell goes on although acquiring has failed.
 
-A background process renews the slots until they are released or PID has ended. If the slots are lost, or that process is
-killed, PID and the programs that it has started are sent a TERM (on systems other than Linux, only PID). In an interactive
-shell, only programs that were started after `sluice acquire` get it. The first process of a container gets it only if it has
-a trap for it.
+A background process renews the slots until `sluice release`, which frees them immediately, whatever is still running.
 
-Programs that ignore TERM, or have a session of their own, continue without the slots; `sluice run` stops these too. Programs
-of another user (`sudo`) cannot be stopped.
+If PID exits or is killed without a release, the slots stay held until the programs that it started after `sluice acquire`
+have exited too (Linux only). Programs in their own session (`setsid`) do not count. A program that started in the last half
+second of PID can be missed, or count for only one lease; `--export` prevents that. You need no EXIT trap. A trap that releases
+also runs when the script is killed while its program is still running, so call `wait` in it before `sluice release`.
 
-SLUICE_CLAIM is inherited by scripts that your script starts. If such a script calls `sluice acquire` and fails,
-`sluice release --claim \"$SLUICE_CLAIM\"` in it releases nothing.
+If the slots are lost, or the background process is killed, PID and its programs are sent a TERM (on systems other than Linux,
+only PID). In an interactive shell, only programs that were started after `sluice acquire` get it. The first process of a
+container gets it only if it has a trap for it. Programs that ignore TERM, or have their own session, continue without the
+slots; `sluice run` stops these too. Programs of another user (`sudo`) cannot be stopped.
+
+Scripts that your script starts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` in them releases nothing.
+To let such a script release the claim, pass it the name as an argument, or use `sluice release claim/NAME` in it.
 
 {}", exit::HELP_WITHOUT_COMMAND))]
 pub(super) struct Arguments {
     #[command(flatten)]
     asked: RequestArgs,
-    /// Process that holds the slots. They are released when it ends. In a shell, use $$.
+    /// Process that holds the slots. They are released when it and its programs have exited. In a shell, use $$.
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
     parent: i32,
     /// What to do to that process, and to what it has started, when the slots are lost.
@@ -106,13 +111,9 @@ pub(super) struct Acquired {
 
 pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let export = arguments.export;
-    let parent = arguments.parent;
     let done = acquire(arguments).await;
-    if let Err(error) = &done {
-        empty_handed::mark(parent);
-        if export {
-            output::print(&failing(error.code()))?;
-        }
+    if let Some(error) = done.as_ref().err().filter(|_| export) {
+        output::print(&failing(error.code()))?;
     }
     done
 }
@@ -125,22 +126,9 @@ fn failing(code: u8) -> String {
 /// The arguments of this process are wrong. With `--export` a shell evaluates the output, so print a command that
 /// fails.
 pub(super) fn cannot_begin() {
-    let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
-    if let Some(parent) = parent_in(arguments) {
-        empty_handed::mark(parent);
-    }
     if std::env::args_os().any(|it| it == "--export") {
         // Without standard output there is no shell to tell.
         let _ = output::print(&failing(exit::USAGE));
-    }
-}
-
-/// The value of `--parent` in arguments that cannot be parsed as a whole.
-fn parent_in(arguments: impl Iterator<Item = String>) -> Option<i32> {
-    let mut rest = arguments.skip_while(|it| !it.starts_with("--parent"));
-    match rest.next()?.split_once('=') {
-        Some((_, value)) => value.parse().ok(),
-        None => rest.next()?.parse().ok(),
     }
 }
 
@@ -222,6 +210,7 @@ impl HelperProcess {
         let mut child = command
             .arg(NAME)
             .args(arguments)
+            .env(owner::VARIABLE, owner::caller())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             // The keeper outlives this command. A reader of our standard error would wait until the keeper ends.

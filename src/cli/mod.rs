@@ -121,9 +121,6 @@ enum Subcommands {
     /// Tells a script that its keeper has gone.
     #[command(hide = true, name = acquire::watcher::NAME)]
     Watcher(acquire::watcher::Watched),
-    /// Tells that a script holds nothing of its own.
-    #[command(hide = true, name = acquire::empty_handed::NAME)]
-    Mark(acquire::empty_handed::Marked),
     /// Writes the reference of the API to a file.
     #[command(hide = true)]
     ApiReference(generate::Reference),
@@ -180,7 +177,6 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Guardian(pipes) => Ok(run::guard::run(&pipes)),
         Subcommands::Witness => Ok(run::witness::run()),
         Subcommands::Watcher(watched) => Ok(acquire::watcher::run(&watched)),
-        Subcommands::Mark(marked) => Ok(acquire::empty_handed::run(&marked)),
         command => {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
                 run::signals::hold();
@@ -227,10 +223,7 @@ async fn perform(command: Subcommands) -> Result<u8, CliError> {
             generate::cli_reference(&arguments, Arguments::command())
         }
         // `dispatch` has already run these.
-        Subcommands::Guardian(_)
-        | Subcommands::Witness
-        | Subcommands::Watcher(_)
-        | Subcommands::Mark(_) => Ok(()),
+        Subcommands::Guardian(_) | Subcommands::Witness | Subcommands::Watcher(_) => Ok(()),
     };
     done.map(|()| 0)
 }

@@ -16,7 +16,7 @@ use clap::builder::NonEmptyStringValueParser;
 use kube::api::DynamicObject;
 
 use crate::api::names;
-use crate::cli::acquire::empty_handed;
+use crate::cli::acquire::owner;
 use crate::cli::error::CliError;
 use crate::cli::instead;
 use crate::cli::look::target::{self, anywhere};
@@ -52,7 +52,7 @@ pub(super) struct Arguments {
     /// KEY names a lock, as if it began with lock/.
     #[arg(long, requires = "key")]
     lock: bool,
-    /// Claim of yours to release.
+    /// Claim of yours to release. Does nothing in a script that only inherited the name from the script that holds it.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key", "holder", "force", "reason"])]
     claim: Option<String>,
     /// Name or uid of the holder: NAME, pod/NAME, claim/NAME or job/NAME; NAMESPACE/NAME where several namespaces have one of
@@ -93,10 +93,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
                 warnings::print(&format!("{flag} has no effect without --holder"));
             }
         }
-        if arguments.claim.is_some() && empty_handed::has_inherited(&name) {
+        if arguments.claim.is_some() && owner::is_inherited(&name) {
             let name: &str = &name;
             output::warn(&[format!(
-                "claim {name} belongs to the script that has started this one, which holds nothing itself; nothing is released. `sluice release claim/{name}` releases it"
+                "this script only inherited claim {name} from the process that started it, so nothing is released; to release it anyway, run `sluice release claim/{name}`"
             )]);
             return Ok(());
         }

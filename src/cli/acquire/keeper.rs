@@ -1,6 +1,6 @@
 //! The keeper acquires slots and renews them until `sluice release --claim`. It releases them itself when the parent
-//! (the process given by `--parent`) has ended, or when `sluice acquire` ends without telling it to go on. It never
-//! runs a command. Its [`super::watcher`] asks the parent to end when the slots are lost.
+//! (the process given by `--parent`) and its [`super::programs`] have exited, or when `sluice acquire` exits without
+//! confirming the grant. It never runs a command. Its [`super::watcher`] terminates the parent when the slots are lost.
 
 use std::io::{self, Read as _, Write as _};
 use std::time::{Duration, Instant};
@@ -9,8 +9,9 @@ use nix::unistd::setsid;
 use tokio::sync::oneshot;
 
 use super::line::Line;
-use super::parent::{Parent, own_start};
-use super::watcher::Watcher;
+use super::parent::{Parent, own_start, terminate};
+use super::programs::Programs;
+use super::watcher::{Notice, Watcher};
 use super::{Acquired, Arguments, OnLoss, purpose};
 use crate::cli::error::CliError;
 use crate::cli::exit;
@@ -18,12 +19,12 @@ use crate::cli::output;
 use crate::cli::run::backend::Backend;
 use crate::cli::run::descriptors;
 use crate::cli::run::held::Held;
-use crate::cli::run::words::{self, Word};
+use crate::cli::run::words;
 use crate::client::Loss;
 
 /// Name of the hidden subcommand that runs a keeper.
 pub(in crate::cli) const NAME: &str = "keeper";
-/// How often the keeper checks that the parent is alive.
+/// How often the keeper polls the parent and its programs.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How often the keeper checks why the request still waits.
 const SAY_EVERY: Duration = Duration::from_secs(5);
@@ -64,42 +65,48 @@ async fn keep(
         Ok(held) => held,
         Err(error) => return failed(&error),
     };
-    let mut watcher = match on_loss {
-        OnLoss::Term => Some(Watcher::start(pid, held.deadlines())),
-        OnLoss::Nothing => None,
-    };
+    let lease = held.slots.lease().map(|(_, lease)| lease);
+    let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
+    let watcher = (on_loss == OnLoss::Term)
+        .then(|| Watcher::start(pid, &Notice::Held(held.deadlines(), Vec::new())));
     let granted = Line::Granted(acquired(&held, backend));
-    if told(&granted).is_err() {
+    // Once the grant is reported, the script may start programs. So its exit alone no longer releases the slots.
+    if told(&granted).is_err() || dismissed.await != Ok(true) {
         return give_back(held).await;
     }
-    tokio::select! {
-        kept = dismissed => if kept != Ok(true) {
-            return give_back(held).await;
-        },
-        () = end(parent) => return give_back(held).await,
-    }
+    hold(held, parent, programs, watcher).await
+}
+
+/// Holds the slots until they are released or lost, or until the parent and its programs have exited.
+async fn hold(
+    held: Held,
+    parent: &Parent,
+    mut programs: Programs,
+    mut watcher: Option<io::Result<Watcher>>,
+) -> Result<u8, CliError> {
     let mut lost = std::pin::pin!(held.slots.lost());
     loop {
         tokio::select! {
             loss = &mut lost => {
-                let is_given_back = loss == Loss::ReleasedByAnother;
-                let word = if is_given_back { Word::Done } else { Word::Lost };
-                let told = watcher.is_none_or(|it| it.and_then(|mut it| it.say(word)).is_ok());
-                while !told && !is_given_back && !parent.ask(own_start()) {
+                let is_released = loss == Loss::ReleasedByAnother;
+                let notice = if is_released { Notice::Done } else { Notice::Lost };
+                let told = watcher.is_none_or(|it| it.and_then(|mut it| it.say(&notice)).is_ok());
+                let running = programs.running();
+                while !told && !is_released && !terminate(Some(parent), own_start(), &running) {
                     tokio::time::sleep(LOOK_EVERY).await;
                 }
                 return Ok(exit::LOST);
             }
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
-        if !parent.lives() {
+        programs.poll();
+        if programs.have_exited() && !parent.lives() {
             return give_back(held).await;
         }
         if let Some(it) = &mut watcher {
-            let until = held.deadlines();
-            let said = it.as_mut().map(|it| it.say(Word::Until(until)));
-            if !matches!(said, Ok(Ok(()))) {
-                *it = Watcher::start(pid, until);
+            let notice = Notice::Held(held.deadlines(), programs.running());
+            if !it.as_mut().is_ok_and(|it| it.say(&notice).is_ok()) {
+                *it = Watcher::start(parent.pid().as_raw(), &notice);
             }
         }
     }

@@ -5,7 +5,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 
-use crate::cli::run::processes::{self, Process};
+use crate::cli::run::processes::{self, Identity, Process};
 use crate::cli::run::signals::{handles, ignores};
 
 /// A process, known by its number and its start time.
@@ -46,40 +46,56 @@ impl Parent {
         !processes::beyond_reach(&[self.pid]).is_empty()
     }
 
-    /// Asks the process to end, with the processes that it has started: a script ends at a TERM, but the program that it
-    /// runs would go on. `since`: when the keeper started.
-    ///
-    /// The system drops a TERM for the first process of a container if that process has no handler for it. Returns false
-    /// if such a process has started nothing at the moment, because the script is between two programs.
-    pub(super) fn ask(&self, since: u64) -> bool {
-        if !self.lives() {
-            return true;
-        }
-        let ignores = ignores(self.pid, Signal::SIGTERM);
-        let is_dropped = ignores == Some(false)
-            && self.pid.as_raw() == 1
-            && handles(self.pid, Signal::SIGTERM) == Some(false);
-        // They are listed first, because they are no longer children of the script when it has ended.
-        let runs = match ignores {
-            Some(is_interactive) => self.runs(is_interactive, since),
-            None => Vec::new(),
-        };
-        let _ = kill(self.pid, Signal::SIGTERM);
-        processes::ask(&runs);
-        !is_dropped || !runs.is_empty()
+    /// Returns the process ID.
+    pub(super) fn pid(&self) -> Pid {
+        self.pid
     }
 
     /// The processes that the script has started, in its own session. An interactive shell, which ignores TERM, has other
     /// jobs too: there only those count that were started after the keeper.
     fn runs(&self, is_interactive: bool, since: u64) -> Vec<Pid> {
-        let session = getsid(Some(self.pid));
-        let mut runs = processes::started_by(self.pid, "");
-        runs.retain(|it| {
-            // Keepers have sessions of their own.
-            getsid(Some(*it)) == session && (!is_interactive || started(*it) > Some(since))
-        });
+        let mut runs = descendants(self.pid);
+        runs.retain(|it| !is_interactive || started(*it) > Some(since));
         runs
     }
+}
+
+/// Sends TERM to a script, if it is still running, and to its programs, which would otherwise continue. `since` is the start
+/// time of the keeper, and `tracked` are the programs that it knows, which may be orphans by now.
+///
+/// The kernel drops a TERM for the first process of a container if that process has no handler for it. Returns false if
+/// such a process is between two programs, so that nothing was stopped.
+pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity]) -> bool {
+    // The programs are listed first, because they are no longer children of the script after it has exited.
+    let mut programs = Vec::new();
+    for program in tracked.iter().filter(|it| it.is_running()) {
+        programs.push(program.pid());
+        programs.extend(descendants(program.pid()));
+    }
+    let mut is_dropped = false;
+    if let Some(script) = script.filter(|it| it.lives()) {
+        let ignores = ignores(script.pid, Signal::SIGTERM);
+        is_dropped = ignores == Some(false)
+            && script.pid.as_raw() == 1
+            && handles(script.pid, Signal::SIGTERM) == Some(false);
+        if let Some(is_interactive) = ignores {
+            programs.extend(script.runs(is_interactive, since));
+        }
+        let _ = kill(script.pid, Signal::SIGTERM);
+    }
+    // Many programs treat a second TERM as a request to abort their cleanup.
+    programs.sort();
+    programs.dedup();
+    processes::ask(&programs);
+    !is_dropped || !programs.is_empty()
+}
+
+/// Returns the descendants of a process that are in its session. Keepers and daemons have their own sessions.
+fn descendants(pid: Pid) -> Vec<Pid> {
+    let session = getsid(Some(pid));
+    let mut found = processes::started_by(pid, "");
+    found.retain(|it| getsid(Some(*it)) == session);
+    found
 }
 
 /// When this process started, to compare with others.
@@ -110,7 +126,7 @@ mod tests {
             .unwrap();
         let parent = Parent::of(i32::try_from(child.id()).unwrap()).unwrap();
         assert!(parent.lives() && !parent.is_machine());
-        assert!(parent.ask(0));
+        assert!(terminate(Some(&parent), 0, &[]));
         child.wait().unwrap();
         assert!(!parent.lives());
         // A process with the same number but another start time is another process.

@@ -8,12 +8,14 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use nix::unistd::setsid;
+use serde::{Deserialize, Serialize};
 
-use super::parent::{Parent, own_start};
+use super::parent::{Parent, own_start, terminate};
 use crate::cli::run::clock::{self, Moment};
 use crate::cli::run::deadlines::{Deadlines, Due, Watch};
 use crate::cli::run::guardian::itself;
-use crate::cli::run::words::{self, Word, messages};
+use crate::cli::run::processes::Identity;
+use crate::cli::run::words::{self, messages};
 
 /// Name of the hidden subcommand that runs a watcher.
 pub(in crate::cli) const NAME: &str = "watcher";
@@ -31,6 +33,17 @@ pub(in crate::cli) struct Watched {
     since: u64,
 }
 
+/// A message from the keeper to its watcher.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Notice {
+    /// The slots are held until these deadlines, and the script has these programs.
+    Held(Deadlines, Vec<Identity>),
+    /// The slots are lost.
+    Lost,
+    /// The slots are released.
+    Done,
+}
+
 /// The watcher process, as the keeper sees it.
 #[derive(Debug)]
 pub(super) struct Watcher {
@@ -39,7 +52,8 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub(super) fn start(parent: i32, deadlines: Deadlines) -> io::Result<Self> {
+    /// Starts a watcher, and sends it its first message.
+    pub(super) fn start(parent: i32, held: &Notice) -> io::Result<Self> {
         let mut child = itself()
             .arg0("slots-watcher")
             .arg(NAME)
@@ -51,13 +65,13 @@ impl Watcher {
         let input = child.stdin.take();
         let input = input.ok_or_else(|| io::Error::other("it has no input"))?;
         let mut watcher = Self { child, input };
-        watcher.say(Word::Until(deadlines))?;
+        watcher.say(held)?;
         Ok(watcher)
     }
 
     /// Sends a message to the watcher. Fails if the watcher has ended.
-    pub(super) fn say(&mut self, word: Word) -> io::Result<()> {
-        self.input.write_all(&words::line(&word))
+    pub(super) fn say(&mut self, notice: &Notice) -> io::Result<()> {
+        self.input.write_all(&words::line(notice))
     }
 }
 
@@ -65,7 +79,7 @@ impl Drop for Watcher {
     fn drop(&mut self) {
         // A keeper that ends in order needs no watcher any more.
         if !std::thread::panicking() {
-            let _ = self.say(Word::Done);
+            let _ = self.say(&Notice::Done);
         }
         // If the watcher has already ended, this removes its zombie.
         let _ = self.child.try_wait();
@@ -76,9 +90,9 @@ impl Drop for Watcher {
 pub(in crate::cli) fn run(watched: &Watched) -> u8 {
     // In a session of its own, the watcher survives signals to the process group of the keeper.
     let _ = setsid();
-    let Some(parent) = Parent::of(watched.parent) else {
-        return 0;
-    };
+    // The programs of the script may outlive it.
+    let parent = Parent::of(watched.parent);
+    let mut programs = Vec::new();
     let (heard, words) = sync_channel(WORDS_MAX);
     std::thread::spawn(move || messages(io::stdin()).try_for_each(|it| heard.send(it)));
     let never = Moment(u64::MAX);
@@ -86,21 +100,23 @@ pub(in crate::cli) fn run(watched: &Watched) -> u8 {
         term_at: never,
         kill_at: never,
     });
-    while parent.lives() {
+    loop {
         let rest = watch.rest(clock::now()).max(Duration::from_millis(1));
         match words.recv_timeout(rest) {
-            Ok(Word::Until(deadlines)) => watch.renewed(deadlines),
-            Ok(Word::Done) => return 0,
+            Ok(Notice::Held(deadlines, running)) => {
+                watch.renewed(deadlines);
+                programs = running;
+            }
+            Ok(Notice::Done) => return 0,
             // Without a keeper there are no renewals.
-            Ok(Word::Lost) | Err(RecvTimeoutError::Disconnected) => watch.lost(clock::now()),
-            Ok(Word::Signal(_)) | Err(RecvTimeoutError::Timeout) => {}
+            Ok(Notice::Lost) | Err(RecvTimeoutError::Disconnected) => watch.lost(clock::now()),
+            Err(RecvTimeoutError::Timeout) => {}
         }
         if watch.due(clock::now()) != Due::Wait {
-            while !parent.ask(watched.since) {
+            while !terminate(parent.as_ref(), watched.since, &programs) {
                 std::thread::sleep(ASK_EVERY);
             }
             return 0;
         }
     }
-    0
 }

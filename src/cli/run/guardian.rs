@@ -20,6 +20,8 @@ use super::words::{ChildOrder, Step, Word, line, messages};
 
 /// Name of the hidden subcommand that runs a guardian.
 pub(in crate::cli) const NAME: &str = "guardian";
+/// Program name (`argv[0]`) of a guardian.
+pub(in crate::cli) const PROGRAM: &str = "slots-guardian";
 /// Most reports about the command that are buffered.
 const STEPS_MAX: usize = 16;
 
@@ -81,7 +83,7 @@ fn spawn(
     fcntl(words, FcntlArg::F_SETFD(FdFlag::empty()))?;
     fcntl(steps, FcntlArg::F_SETFD(FdFlag::empty()))?;
     itself()
-        .arg0("slots-guardian")
+        .arg0(PROGRAM)
         .arg(NAME)
         .arg(words.as_raw_fd().to_string())
         .arg(steps.as_raw_fd().to_string())

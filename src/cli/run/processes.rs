@@ -7,7 +7,8 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getsid};
+use serde::{Deserialize, Serialize};
 
 /// How often the first process of a container looks for zombies.
 const BURY_EVERY: Duration = Duration::from_secs(1);
@@ -16,8 +17,8 @@ const BURY_EVERY: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Process {
     pub(in crate::cli) pid: Pid,
-    parent: Pid,
-    pub(super) group: Pid,
+    pub(in crate::cli) parent: Pid,
+    pub(in crate::cli) group: Pid,
     /// The foreground process group of its terminal. `None` without a terminal.
     pub(super) foreground: Option<Pid>,
     state: char,
@@ -25,7 +26,28 @@ pub(in crate::cli) struct Process {
     pub(in crate::cli) started: Option<u64>,
 }
 
+/// A process ID with the start time, which distinguishes the process from a later one with the same ID.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(in crate::cli) struct Identity(i32, Option<u64>);
+
+impl Identity {
+    /// Returns the process ID.
+    pub(in crate::cli) fn pid(self) -> Pid {
+        Pid::from_raw(self.0)
+    }
+
+    /// Returns whether the process exists and is not a zombie.
+    pub(in crate::cli) fn is_running(self) -> bool {
+        Process::of(self.pid()).is_some_and(|it| it.identity() == self && !it.has_ended())
+    }
+}
+
 impl Process {
+    /// Returns the identity of the process.
+    pub(in crate::cli) fn identity(&self) -> Identity {
+        Identity(self.pid.as_raw(), self.started)
+    }
+
     /// The process with this number, if it exists. A process that has ended exists until its parent has waited for it.
     pub(in crate::cli) fn of(pid: Pid) -> Option<Self> {
         system::process(pid)
@@ -53,7 +75,7 @@ impl Process {
 /// itself and processes that have ended.
 pub(in crate::cli) fn started_by(root: Pid, claim: &str) -> Vec<Pid> {
     let all = system::processes();
-    let mut found = below(&all, root);
+    let mut found = below(&all, &[root]);
     if !claim.is_empty() {
         let under = system::with_variable(&format!("SLUICE_CLAIM={claim}"));
         found.extend(under.into_iter().filter(|it| *it != root));
@@ -64,8 +86,9 @@ pub(in crate::cli) fn started_by(root: Pid, claim: &str) -> Vec<Pid> {
     found
 }
 
-fn below(all: &[Process], root: Pid) -> Vec<Pid> {
-    let mut found = vec![root];
+/// Returns the descendants of `roots` among `all`, without the roots.
+pub(in crate::cli) fn below(all: &[Process], roots: &[Pid]) -> Vec<Pid> {
+    let mut found = roots.to_vec();
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         next = next.saturating_add(1);
@@ -76,7 +99,25 @@ fn below(all: &[Process], root: Pid) -> Vec<Pid> {
             }
         }
     }
-    found.split_off(1)
+    found.split_off(roots.len())
+}
+
+/// Returns the running processes of a session. Empty on systems other than Linux, where polling would start `ps` each time.
+pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {
+    // `getsid` is much cheaper than reading the status of every process.
+    let members = system::numbers().filter(|it| getsid(Some(*it)) == Ok(session));
+    let members = members.filter_map(Process::of);
+    members.filter(|it| !it.has_ended()).collect()
+}
+
+/// Returns the command line of a process. Empty if it cannot be read.
+pub(in crate::cli) fn arguments(pid: Pid) -> Vec<Vec<u8>> {
+    system::arguments(pid)
+}
+
+/// Returns the `NAME=VALUE` entries that a process was started with. Empty if they cannot be read.
+pub(in crate::cli) fn environment(pid: Pid) -> Vec<Vec<u8>> {
+    system::environment(pid)
 }
 
 /// The processes that have started this one: its parent, the parent of that one, and so on.
@@ -166,15 +207,25 @@ mod system {
 
     /// Processes that were started with this environment variable, as far as the caller may read that.
     pub(super) fn with_variable(variable: &str) -> Vec<Pid> {
-        let has = |pid: &Pid| {
-            let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            let mut variables = environment.split(|byte| *byte == 0);
-            variables.any(|it| it == variable.as_bytes())
-        };
+        let has = |pid: &Pid| environment(*pid).iter().any(|it| it == variable.as_bytes());
         numbers().filter(has).collect()
     }
 
-    fn numbers() -> impl Iterator<Item = Pid> {
+    pub(super) fn arguments(pid: Pid) -> Vec<Vec<u8>> {
+        strings(pid, "cmdline")
+    }
+
+    pub(super) fn environment(pid: Pid) -> Vec<Vec<u8>> {
+        strings(pid, "environ")
+    }
+
+    fn strings(pid: Pid, file: &str) -> Vec<Vec<u8>> {
+        let bytes = std::fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        let strings = bytes.split(|byte| *byte == 0).filter(|it| !it.is_empty());
+        strings.map(<[u8]>::to_vec).collect()
+    }
+
+    pub(super) fn numbers() -> impl Iterator<Item = Pid> {
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         entries.filter_map(|it| it.file_name().to_str()?.parse().ok().map(Pid::from_raw))
     }
@@ -222,6 +273,23 @@ mod system {
         found.map(Pid::from_raw).collect()
     }
 
+    pub(super) fn arguments(pid: Pid) -> Vec<Vec<u8>> {
+        words(&["-ww", "-o", "command=", "-p", &pid.to_string()])
+    }
+
+    pub(super) fn environment(pid: Pid) -> Vec<Vec<u8>> {
+        let all = words(&["-E", "-ww", "-o", "command=", "-p", &pid.to_string()]);
+        all.into_iter().skip(arguments(pid).len()).collect()
+    }
+
+    pub(super) fn numbers() -> impl Iterator<Item = Pid> {
+        std::iter::empty()
+    }
+
+    fn words(arguments: &[&str]) -> Vec<Vec<u8>> {
+        ps(arguments).split_whitespace().map(Vec::from).collect()
+    }
+
     fn ps(arguments: &[&str]) -> String {
         let output = Command::new("ps").args(arguments).output();
         output.map_or_else(
@@ -264,7 +332,7 @@ mod tests {
     fn a_search_for_children_ends_even_in_a_cycle() {
         let all =
             [(5, 1), (6, 5), (7, 6), (8, 1), (5, 7)].map(|(pid, parent)| process(pid, parent));
-        let found = below(&all, Pid::from_raw(5));
+        let found = below(&all, &[Pid::from_raw(5)]);
         assert_eq!(found, [6, 7].map(Pid::from_raw));
     }
 

@@ -17,7 +17,7 @@ async fn pid(world: &World, folder: &Path, file: &str) -> String {
     line_in(world, &folder.join(file)).await
 }
 
-async fn lose(world: &World) {
+pub(super) async fn lose(world: &World) {
     let claim = holder_of(world, "gpu");
     world.sluice(&format!(
         "release gpu --holder {claim} --reason drill --force"
@@ -94,7 +94,7 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
         done
         sluice holders gpu -n $NS -o json | grep -c "\"name\": \"$SLUICE_CLAIM\""
         ASKED="--lock door" bash inner; echo "inner: $?"
-        # A script that has not tried to hold anything may release for another one.
+        # The shell replaces itself with its only command, so the outer script is the caller.
         bash -c 'sluice release -n $NS --claim "$SLUICE_CLAIM"'"#;
     let (code, out, said) = ended(script(&world, outer).current_dir(folder.path()));
     let lines: Vec<&str> = out.lines().collect();
@@ -107,5 +107,60 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
     assert!(said.contains("nothing is released"), "{said}");
     world.holders("gpu", []).await;
     world.lock_holders("door", []).await;
+    world.finish().await;
+}
+
+/// Each case acquires, tries to release, and prints whether the claim was released.
+#[tokio::test]
+async fn only_a_script_that_inherited_a_claim_cannot_release_it() {
+    let world = World::with_limit("cli-lost-inherited", "gpu", 20).await;
+    let folder = tempfile::tempdir().unwrap();
+    let trap =
+        |name: &str| format!("trap 'sluice release -n $NS --claim \"${name}\"' EXIT; exit 0");
+    let acquire = "sluice acquire -n $NS --slots gpu --parent";
+    for (file, text) in [
+        ("inner", trap("SLUICE_CLAIM")),
+        ("inner-by-name", trap("claim")),
+        ("cleanup", trap("1")),
+        ("step", format!("{acquire} $PPID > $1; :")),
+    ] {
+        std::fs::write(folder.path().join(file), text).unwrap();
+    }
+    let own = format!(r#"eval "$({acquire} $$ --export)""#);
+    let release = r#"sluice release -n $NS --claim "$SLUICE_CLAIM""#;
+    let cases = [
+        (format!("{own}; bash inner"), false),
+        (format!("{own}; (timeout 60 bash inner; :) | cat"), false),
+        (format!("{own}; exec bash -c 'bash inner; :'"), false),
+        (
+            format!("export claim=$(timeout 60 {acquire} $$); bash inner-by-name"),
+            false,
+        ),
+        (
+            "sluice run -n $NS --slots gpu -- bash inner".to_owned(),
+            false,
+        ),
+        (format!("{own}; ({release}; :)"), true),
+        (format!("{own}; timeout 60 {release}"), true),
+        (format!("{own}; bash cleanup $SLUICE_CLAIM"), true),
+        (format!("{own}; exec bash inner"), true),
+        // A CI runner passes the name from one step to a later one.
+        (
+            "bash step name; SLUICE_CLAIM=$(cat name) bash inner".to_owned(),
+            true,
+        ),
+    ];
+    let start = |(text, _): &(String, bool)| {
+        let mut script = script(&world, &format!("{text}; exit"));
+        script.current_dir(folder.path()).spawn().unwrap()
+    };
+    for (child, (text, releases)) in cases.each_ref().map(start).into_iter().zip(&cases) {
+        let output = child.wait_with_output().unwrap();
+        let all = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{text}: {all}");
+        assert_eq!(all.contains("slots are free"), *releases, "{text}: {all}");
+        assert_eq!(all.contains("only inherited"), !releases, "{text}: {all}");
+    }
+    world.holders("gpu", []).await;
     world.finish().await;
 }

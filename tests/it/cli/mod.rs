@@ -16,6 +16,7 @@ mod log;
 mod look;
 mod lost;
 mod options;
+mod outlive;
 mod pod;
 mod recipes;
 mod release;

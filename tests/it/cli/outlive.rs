@@ -1,0 +1,232 @@
+//! Programs that outlive the script or command that started them: the slots stay held while they run.
+
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::{Child, Stdio};
+
+use futures::future::join_all;
+use tempfile::TempDir;
+
+use super::acquire::script;
+use super::lost::lose;
+use super::run::{Running, line_in, lives, send};
+use crate::support::World;
+use crate::support::tools::ended;
+
+/// A program that runs until the file `go` exists or its folder is removed.
+const WORK: &str = "echo $$ > pid; while [ -e work ] && [ ! -e go ]; do sleep 0.1; done";
+/// Sets `$claim`. The limit is `$LIMIT`.
+const ACQUIRE: &str = "claim=$(sluice acquire -n $NS --parent $$ --slots $LIMIT) || exit";
+/// Longer than the keeper needs to notice an exit and release.
+const NOTICED_WITHIN: &str = "2s";
+
+/// A script in a folder that has [`WORK`] as the file `work`.
+struct Script {
+    child: Child,
+    folder: TempDir,
+    limit: String,
+}
+
+impl Script {
+    async fn start(world: &World, limit: &str, text: &str, leads_group: bool) -> Self {
+        world.limit(limit, 1).await;
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("work"), WORK).unwrap();
+        let mut command = script(world, &format!("{text}\n:"));
+        command.env("LIMIT", limit).current_dir(folder.path());
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        if leads_group {
+            command.process_group(0);
+        }
+        Self {
+            child: command.spawn().unwrap(),
+            folder,
+            limit: limit.to_owned(),
+        }
+    }
+
+    async fn wrote(&self, world: &World, file: &str) -> String {
+        line_in(world, &self.folder.path().join(file)).await
+    }
+
+    async fn exits(&self, world: &World) {
+        let pid = self.child.id().to_string();
+        let has_exited = async || !lives(&pid);
+        world.eventually("the script to exit", has_exited).await;
+    }
+
+    /// Checks that the slot is held after the script's exit, and is released when the program exits.
+    async fn holds_until_its_program_exits(mut self, world: &World) {
+        self.exits(world).await;
+        let code = try_run(world, &self.limit, NOTICED_WITHIN).await;
+        assert_eq!(code, Some(124), "{}", self.limit);
+        std::fs::write(self.folder.path().join("go"), "").unwrap();
+        world.holders(&self.limit, []).await;
+        self.child.wait().unwrap();
+    }
+}
+
+/// Returns the exit code of a command that waits for the slot of a limit.
+async fn try_run(world: &World, limit: &str, timeout: &str) -> Option<i32> {
+    let line = format!("run --slots {limit} --timeout {timeout}");
+    let mut command = world.sluice_here(&line);
+    command.args(["--", "true"]);
+    let run = tokio::task::spawn_blocking(move || ended(&mut command).0);
+    run.await.unwrap()
+}
+
+#[tokio::test]
+async fn a_killed_script_holds_until_its_programs_exit() {
+    let world = World::new("cli-outlive-killed").await;
+    let cases = [
+        ("term", "-TERM", format!("{ACQUIRE}; sh work")),
+        ("pipeline", "-HUP", format!("{ACQUIRE}; sh work | cat")),
+        (
+            "grandchild",
+            "-KILL",
+            format!("{ACQUIRE}; timeout 600 sh work"),
+        ),
+        (
+            "subshell",
+            "-KILL",
+            format!("({ACQUIRE}; sh work; :) | cat"),
+        ),
+    ];
+    let check = async |(limit, signal, text): &(&str, &str, String)| {
+        let script = Script::start(&world, limit, text, false).await;
+        script.wrote(&world, "pid").await;
+        // This also lasts long enough for the keeper to find the program while the script is running.
+        assert_eq!(try_run(&world, limit, "1s").await, Some(124));
+        send(signal, script.child.id());
+        script.holds_until_its_program_exits(&world).await;
+    };
+    join_all(cases.iter().map(check)).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_program_started_just_before_the_exit_counts() {
+    let world = World::new("cli-outlive-late").await;
+    let export = r#"eval "$(sluice acquire -n $NS --parent $$ --slots $LIMIT --export)""#;
+    let cases = [
+        ("exported", format!("{export}; (sh work &)"), false),
+        ("leader", format!("{ACQUIRE}; (sh work &)"), true),
+        // `sluice run` adopts the orphans, so the result does not depend on the first process of this machine.
+        (
+            "suspect",
+            format!(
+                r#"sluice run -n $NS --slots outer -- bash -c 'bash -c "$0"; while [ -e work ]; do sleep 0.1; done' \
+                    '{ACQUIRE}; sh work & kill -KILL $$' &"#
+            ),
+            true,
+        ),
+    ];
+    world.limit("outer", 1).await;
+    let check = async |(limit, text, leads_group): &(&str, String, bool)| {
+        let script = Script::start(&world, limit, text, *leads_group).await;
+        script.wrote(&world, "pid").await;
+        script.holds_until_its_program_exits(&world).await;
+    };
+    join_all(cases.iter().map(check)).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn daemons_do_not_keep_the_slots() {
+    let world = World::new("cli-outlive-daemons").await;
+    let started = "until [ -s pid ]; do sleep 0.1; done";
+    let release = "sluice release -n $NS --claim $claim";
+    let cases = [
+        (
+            "released",
+            format!("{ACQUIRE}; sh work & {started}; {release}"),
+        ),
+        ("session", format!("{ACQUIRE}; setsid sh work & {started}")),
+        ("older", format!("sh work & {started}; {ACQUIRE}")),
+    ];
+    let check = async |(limit, text): &(&str, String)| {
+        let mut script = Script::start(&world, limit, text, true).await;
+        let daemon = script.wrote(&world, "pid").await;
+        script.exits(&world).await;
+        assert!(script.child.wait().unwrap().success(), "{limit}");
+        assert_eq!(try_run(&world, limit, "30s").await, Some(0), "{limit}");
+        assert!(lives(&daemon), "{limit}");
+    };
+    join_all(cases.iter().map(check)).await;
+    world.finish().await;
+}
+
+/// The first process of a container adopts orphans, so its next command looks like a program of the previous script.
+#[tokio::test]
+async fn the_next_script_of_a_container_does_not_delay_the_release() {
+    let world = World::with_limit("cli-outlive-container", "gpu", 1).await;
+    let text = r#"
+        box="unshare --pid --fork --mount-proc --kill-child"
+        [ "$(id -u)" = 0 ] || box="$box --user --map-root-user"
+        $box setsid bash -c 'bash -c "$0" && bash -c "$0"; exit' \
+            'sluice acquire -n $NS --parent $$ --slots gpu --timeout 30s; exit'"#;
+    let (code, _, said) = ended(&mut script(&world, text));
+    assert_eq!(code, Some(0), "{said}");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn programs_of_a_dead_script_are_terminated_when_the_slots_are_lost() {
+    let world = World::new("cli-outlive-lost").await;
+    let text = r#"sluice acquire -n $NS --parent $$ --slots $LIMIT -o json | grep '"keeper"' | tr -dc '0-9\n' > keeper
+        sh work &"#;
+    let check = async |limit: &str| {
+        let mut script = Script::start(&world, limit, text, true).await;
+        let program = script.wrote(&world, "pid").await;
+        script.exits(&world).await;
+        script.child.wait().unwrap();
+        assert_eq!(try_run(&world, limit, NOTICED_WITHIN).await, Some(124));
+        match limit {
+            "gpu" => lose(&world).await,
+            _ => send(
+                "-KILL",
+                script.wrote(&world, "keeper").await.parse().unwrap(),
+            ),
+        }
+        let has_exited = async || !lives(&program);
+        world.eventually("the program to exit", has_exited).await;
+    };
+    join_all(["gpu", "keeper"].map(check)).await;
+    world.finish().await;
+}
+
+/// Sends TERM to a `sluice run` whose script is waiting for a program. Returns the program's process ID too.
+async fn killed_command(world: &World) -> (Running, String) {
+    let text = format!("touch work; sh -c '{WORK}' > /dev/null; :");
+    let running = Running::start(world, "run --slots gpu", &text);
+    let program = running.wrote(world, "pid").await;
+    running.signal("-TERM");
+    running
+        .says(world, "holding the slots until it exits")
+        .await;
+    assert_eq!(try_run(world, "gpu", "0").await, Some(124));
+    assert!(lives(&program));
+    (running, program)
+}
+
+#[tokio::test]
+async fn a_killed_command_holds_until_its_programs_exit() {
+    let world = World::with_limit("cli-outlive-run", "gpu", 1).await;
+    let (running, _) = killed_command(&world).await;
+    let (status, _, said) = running.go();
+    assert_eq!(status.signal(), Some(15), "{said}");
+    world.holders("gpu", []).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_second_signal_stops_the_programs_of_a_killed_command() {
+    let world = World::with_limit("cli-outlive-stop", "gpu", 1).await;
+    let (running, program) = killed_command(&world).await;
+    running.signal("-TERM");
+    let has_exited = async || !lives(&program);
+    world.eventually("the program to exit", has_exited).await;
+    let (status, _, said) = running.end();
+    assert_eq!(status.signal(), Some(15), "{said}");
+    world.holders("gpu", []).await;
+    world.finish().await;
+}
