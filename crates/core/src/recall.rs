@@ -102,20 +102,26 @@ impl Ledger {
                 needed.insert((key.clone(), None), excess);
                 let limit_itself = Waits {
                     program: None,
-                    priority: i32::MAX,
+                    outranked: None,
                     within: None,
                 };
                 self.recall_units(key, excess, limit_itself);
             }
         }
+        let mut highest = BTreeMap::new();
         for head in blocked.iter().take(RECALLS_AT_ONCE) {
-            self.recall_for(head, &mut needed);
+            self.recall_for(head, &mut needed, &mut highest);
         }
     }
 
     /// Asks for what a blocked request lacks, together with the requests behind it in its queue. `needed` is what the
-    /// blocked requests before it lack.
-    fn recall_for(&mut self, head: &Blocked, needed: &mut Needed) {
+    /// blocked requests before it lack, and `highest` the priority of the first one that lacks each limit.
+    fn recall_for(
+        &mut self,
+        head: &Blocked,
+        needed: &mut Needed,
+        highest: &mut BTreeMap<LimitKey, i32>,
+    ) {
         let queues = &self.context.queues;
         let (Some(shape), Some(request)) = (
             queues.shape(head.shape).cloned(),
@@ -123,17 +129,17 @@ impl Ledger {
         ) else {
             return;
         };
-        let waits = Waits {
-            program: shape.program.as_ref(),
-            priority: request.view().priority,
-            within: None,
-        };
+        let priority = request.view().priority;
+        for lack in &head.lacking {
+            highest.entry(lack.limit.clone()).or_insert(priority);
+        }
         let waits_for = |lack: &Lack| Waits {
+            program: shape.program.as_ref(),
+            outranked: (highest.get(&lack.limit) > Some(&priority)).then_some(priority),
             within: lack.of_share.then_some(&shape.namespace),
-            ..waits
         };
         // A program that reuses claims gets the slots of one acquisition at a time, so that slots are spread evenly.
-        let count = match waits.program {
+        let count = match shape.program {
             Some(_) => 1,
             None => queues.length(head.shape).min(RECALLS_AT_ONCE),
         };

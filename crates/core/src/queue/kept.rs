@@ -226,10 +226,10 @@ impl OfLimit {
 }
 
 impl Waits<'_> {
-    /// Whether the waiting request may ask for this claim: it is of another program, and its priority is not higher.
+    /// Whether the waiting request may ask for this claim: it is of another program, and see [`Waits::outranked`].
     fn may_ask(&self, claim: &KeptClaim) -> bool {
         self.program != Some(&claim.program)
-            && claim.priority <= self.priority
+            && self.outranked.is_none_or(|own| claim.priority <= own)
             && self.is_helped_by(claim)
     }
 

@@ -112,7 +112,9 @@ impl KeptClaim {
 pub(crate) struct Waits<'a> {
     /// Its program, if that reuses claims as well.
     pub(crate) program: Option<&'a Name>,
-    pub(crate) priority: i32,
+    /// Its priority, if a request of a higher priority is waiting for the same limit. It then recalls no claim of a
+    /// higher priority. Otherwise it recalls any, because such a claim may be idle.
+    pub(crate) outranked: Option<i32>,
     /// Set if only slots of this namespace would help, because the namespace already holds its share.
     pub(crate) within: Option<&'a Name>,
 }

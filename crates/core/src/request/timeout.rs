@@ -45,7 +45,7 @@ impl Request {
         let may_come = |key: &LimitKey, within| {
             let waits = Waits {
                 program: self.view.reuse().map(|reuse| &reuse.program),
-                priority: self.view.priority,
+                outranked: None,
                 within,
             };
             self.waited(context.now) < TRY_PATIENCE

@@ -237,3 +237,20 @@ fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
         assert_eq!(phase(&world, &once), Some(expected));
     }
 }
+
+#[test]
+fn a_claim_of_a_higher_priority_is_recalled_unless_such_a_request_is_waiting() {
+    for (has_more_to_do, expected) in [(false, &["a1"][..]), (true, &[])] {
+        let mut world = world(&[("api", 1)]);
+        kept(&mut world, "a", "a1", "api=1");
+        world.settle(1);
+        if has_more_to_do {
+            kept(&mut world, "a", "a2", "api=1");
+        }
+        let mut batch = pod("batch", "api=1");
+        batch.priority = -10;
+        create(&mut world, batch);
+        world.settle(1);
+        assert_eq!(recalled(&world), expected);
+    }
+}
