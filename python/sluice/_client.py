@@ -23,6 +23,9 @@ class Client(_sluice.Client):
 
     It connects when it is used first, with the ambient kubeconfig or as the pod that it runs in, and anew in a forked
     child. As a context manager it is the client of the module's functions until the block ends.
+
+    With `pod=True`, in a pod that sets SLUICE_POD_NAME, slots are held until the pod terminates, without a lease.
+    Use that only if this process's exit ends its container.
     """
 
     @cached_property

@@ -38,7 +38,7 @@ class Client:
         holder: str | None = None,
         timeout: Time | None = None,
         lease: Time | None = None,
-        pod: bool = True,
+        pod: bool = False,
         _embedded: bool | Client | None = None,
     ) -> Client: ...
     @property

@@ -109,7 +109,7 @@ fn forked(py: Python<'_>) -> PyErr {
 impl Client {
     #[new]
     #[pyo3(signature = (
-        *, namespace=None, kubeconfig=None, context=None, holder=None, timeout=None, lease=None, pod=true, _embedded=None
+        *, namespace=None, kubeconfig=None, context=None, holder=None, timeout=None, lease=None, pod=false, _embedded=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "keywords of Python")]
     fn new(

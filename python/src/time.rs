@@ -54,12 +54,13 @@ pub(crate) fn lease(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
     whole(value.py(), "lease", time)
 }
 
-/// Warns if the SDK will round the time up, because claims store whole seconds.
+/// Rounds the time up with a warning, because claims store whole seconds.
 fn whole(py: Python<'_>, name: &str, time: Duration) -> PyResult<Duration> {
     if time.subsec_nanos() > 0 {
         let (given, used) = (time.as_secs_f64(), time.as_secs() + 1);
         let message = format!("{name}={given} is rounded up to {used} s; pass whole seconds");
         warn(py, &message)?;
+        return Ok(Duration::from_secs(used));
     }
     Ok(time)
 }

@@ -27,6 +27,24 @@ def kubeconfig(stage: Stage) -> dict[str, Any]:
     return found
 
 
+def test_a_process_in_a_pod_uses_a_lease_unless_it_opts_in(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    if not isinstance(stage, Cluster):
+        pytest.skip("embedded limits have no pods")
+    stage.create({"gpu": 1})
+    for name in ("SLUICE_POD_NAME", "SLUICE_POD_UID", "SLUICE_CONTAINER"):
+        monkeypatch.setenv(name, "app")
+    command = [os.environ["SLUICE_KUBECTL"], "get", "slotclaims", "-n", stage.namespace, "-o", "json"]
+
+    def pod_references() -> list[Any]:
+        return [claim["spec"].get("podRef") for claim in json.loads(subprocess.check_output(command))["items"]]
+
+    with stage.client().concurrency("gpu", timeout=SOON):
+        assert pod_references() == [None]
+        with pytest.raises(sluice.AcquireError):
+            stage.client(pod=True).concurrency("gpu", wait=False).acquire()
+        assert {"name": "app", "uid": "app"} in pod_references()
+
+
 def test_a_credential_plugin_is_asked(stage: Stage, kubeconfig: dict[str, Any], tmp_path: Path) -> None:
     stage.create({"gpu": 1})
     user = kubeconfig["users"][0]["user"]
