@@ -2548,6 +2548,33 @@ spec:
       + ' on the limit. Holders of the verb "bypass" on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
+# Warns about a claim whose priority the controller will lower. It denies nothing. The SDKs and the CLI log the warning.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: sluice-claim-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [sluice.dev]
+      apiVersions: ["*"]
+      operations: [CREATE]
+      resources: [slotclaims]
+  matchConditions:
+  - name: served
+    expression: "!(request.namespace in ['kube-system'])"
+  validations:
+  - expression: object.spec.?priority.orValue(0) <= 0
+    message: >-
+      the priority is lowered to 0, the maximum on this cluster. Give other requests a lower priority instead, or ask
+      the operator to raise the chart value controller.maxPriority
+---
 # Checks what a claim asks for when it is created. The message names the bad entry. The grammar is that of the annotations
 # of pods (crates/api/src/key.rs). A rule of the CRD keeps the request from changing, so updates are checked only for the label.
 apiVersion: admissionregistration.k8s.io/v1
@@ -4331,6 +4358,19 @@ metadata:
 spec:
   policyName: sluice-claim-guard
   validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: sluice-claim-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  policyName: sluice-claim-hint
+  validationActions: [Warn]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -176,6 +176,7 @@ async fn the_controller_knows_every_policy() {
             // Without these, nothing is refused or counted in another way.
             let is_optional = [
                 "sluice-hint",
+                "sluice-claim-hint",
                 "sluice-job-hint",
                 "sluice-tool-hint",
                 "sluice-end",

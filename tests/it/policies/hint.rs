@@ -2,13 +2,15 @@
 //! administrator, because the other policies refuse an administrator least.
 
 use std::io::Write as _;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
 use super::grammar::WORKLOADS;
 use super::plane::{World, create, create_dry, pod, workload, world};
 use crate::chart::helm::eventually;
+use crate::support::SLUICE;
+use crate::support::tools::ended;
 
 impl World {
     /// Applies an object as an administrator; returns the warnings of kubectl.
@@ -229,4 +231,24 @@ async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
     let said = world.warned(&of_tool(TOOLS[0], [&nothing, &asks, &nothing]));
     let says = "the annotations of sluice.dev on the Job leader have no effect";
     assert!(said.contains(says), "{said}");
+}
+
+#[tokio::test]
+async fn a_priority_that_will_be_lowered_causes_a_warning() {
+    let world = World::hints("hint-priority").await;
+    // No controller runs here, so the command times out after it has created its claim.
+    let stderr = |priority: &str| {
+        let mut sluice = Command::new(&*SLUICE);
+        sluice.env("KUBECONFIG", world.plane.kubeconfig());
+        sluice.args(["run", "-n", &world.namespace, "--slots", "gpu"]);
+        sluice.args(["--timeout", "2s", "--priority", priority, "--", "true"]);
+        ended(&mut sluice).2
+    };
+    eventually("the warning", async || match stderr("10") {
+        text if text.contains("warning: --priority:") && text.contains("lowered to 0") => Ok(()),
+        text => Err(text),
+    })
+    .await;
+    let text = stderr("-10");
+    assert!(!text.contains("warning:"), "{text}");
 }

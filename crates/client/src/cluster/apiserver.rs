@@ -30,6 +30,17 @@ pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
     content_type: &str,
     body: Option<&B>,
 ) -> kube::Result<T> {
+    read(send(client, method, path, content_type, body).await?).await
+}
+
+/// Sends one request, and returns the response before its body is read.
+pub(super) async fn send<B: Serialize + ?Sized>(
+    client: &Client,
+    method: Method,
+    path: &str,
+    content_type: &str,
+    body: Option<&B>,
+) -> kube::Result<Response<Body>> {
     let body = match body {
         Some(body) => serde_json::to_vec(body).map_err(kube::Error::SerdeError)?,
         None => Vec::new(),
@@ -41,12 +52,12 @@ pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
         .header(http::header::ACCEPT, JSON)
         .body(Body::from(body))
         .map_err(kube::Error::HttpError)?;
-    read(client.send(request).await?).await
+    client.send(request).await
 }
 
 /// Reads an answer. `kube` does the same, but ignores `Retry-After`, which an overloaded server may send only as a
 /// header.
-async fn read<T: DeserializeOwned>(response: Response<Body>) -> kube::Result<T> {
+pub(super) async fn read<T: DeserializeOwned>(response: Response<Body>) -> kube::Result<T> {
     let (parts, body) = response.into_parts();
     let body = body.collect_bytes().await?;
     if !parts.status.is_client_error() && !parts.status.is_server_error() {

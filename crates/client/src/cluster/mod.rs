@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `requests`, `apiserver` | one request; what its answer means, also for the controller |
 //! | `identity` | which user the claims belong to |
+//! | `warnings` | logs that a priority is lowered |
 //! | `watch`, `limits` | the watch of claims; the state of limits and locks |
 //! | `connect`, `server_clock` | a connection that repeats nothing by itself, and the server's time, also for the controller |
 
@@ -15,6 +16,7 @@ mod identity;
 mod limits;
 mod requests;
 mod server_clock;
+mod warnings;
 mod watch;
 
 use std::sync::Arc;
@@ -41,8 +43,9 @@ use sluice_api::{SlotClaim, claim};
 use apiserver::{JSON, JSON_PATCH, MERGE_PATCH};
 use connect::Door;
 use identity::Identity;
-use requests::call;
+use requests::{call, meaning};
 pub use server_clock::ServerClock;
+use warnings::PriorityWarnings;
 
 /// Claims on an API server.
 ///
@@ -65,6 +68,7 @@ pub struct Cluster {
     /// API path of the claims.
     claims: String,
     identity: Arc<Identity>,
+    warnings: Arc<PriorityWarnings>,
 }
 
 impl Cluster {
@@ -96,12 +100,25 @@ impl Cluster {
             renewals,
             namespace,
             server: None,
+            warnings: Arc::default(),
             claims,
         }
     }
 
     fn claim(&self, name: &str) -> String {
         format!("{}/{name}", self.claims)
+    }
+
+    /// Creates a claim with this priority.
+    async fn post(&self, claim: &Value, priority: Option<i32>) -> Result<SlotClaim, StoreError> {
+        let path = format!("{}?fieldManager={}", self.claims, names::FIELD_MANAGER);
+        let created = async {
+            let sent = apiserver::send(&self.client, Method::POST, &path, JSON, Some(claim));
+            let response = sent.await?;
+            self.warnings.log(priority, response.headers());
+            apiserver::read(response).await
+        };
+        created.await.map_err(|error| meaning(error, true))
     }
 
     /// Creates the limit or lock with this key. `made` builds the object from its name.
@@ -178,17 +195,16 @@ impl Store for Cluster {
             "metadata": {"name": claim.name, "namespace": self.namespace, "labels": labels},
             "spec": claim.spec,
         });
-        let path = format!("{}?fieldManager={}", self.claims, names::FIELD_MANAGER);
-        let mut created = call(&self.client, Method::POST, &path, JSON, Some(&body)).await;
+        let mut created = self.post(&body, claim.spec.priority).await;
         if matches!(created, Err(StoreError::Forbidden(_)))
             && let Ok(user) = self.identity.name().await
             && user != claim.spec.user
         {
             // Newer credentials with another user name arrived after the claim's spec was written.
             body["spec"]["user"] = json!(user);
-            created = call(&self.client, Method::POST, &path, JSON, Some(&body)).await;
+            created = self.post(&body, claim.spec.priority).await;
         }
-        created.map(|created: SlotClaim| created.into())
+        created.map(Into::into)
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {

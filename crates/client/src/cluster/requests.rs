@@ -22,7 +22,7 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
 }
 
 /// What an error means for the request that caused it. `creates`: the request was to create an object.
-fn meaning(error: kube::Error, creates: bool) -> StoreError {
+pub(super) fn meaning(error: kube::Error, creates: bool) -> StoreError {
     let pause = match &error {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
