@@ -216,3 +216,45 @@ fn the_deprecated_names_still_work() {
     assert_eq!(told.try_recv(), Ok(std::thread::current().id()));
     drop(slots);
 }
+
+/// Polls each future once, and then not for this long, like an event loop that is blocked. Returns when each finishes.
+async fn after_a_blocked_loop<F: Future>(takes: Vec<F>, blocked: Duration) -> Vec<Instant> {
+    let finish = |take: F| async {
+        take.await;
+        Instant::now()
+    };
+    let mut all = std::pin::pin!(futures::future::join_all(takes.into_iter().map(finish)));
+    assert!(futures::poll!(&mut all).is_pending());
+    tokio::time::sleep(blocked).await;
+    let mut finished = all.await;
+    finished.sort();
+    finished
+}
+
+#[tokio::test]
+async fn takes_granted_during_a_blocked_event_loop_do_not_pass_together() {
+    let limits = Limits::new().rate("api", 10, Duration::from_secs(1));
+    let client = Client::embedded(limits).unwrap();
+    client.rate_limit("api").occupy(10).acquire().await.unwrap();
+    let take = async |_| client.rate_limit("api").occupy(10).acquire().await.unwrap();
+    let takes = (0..2).map(take).collect();
+    let finished = after_a_blocked_loop(takes, Duration::from_millis(2_500)).await;
+    let apart = finished[1] - finished[0];
+    assert!(apart > Duration::from_millis(700), "{apart:?}");
+}
+
+#[tokio::test]
+#[ignore = "takes long: .ci/long runs it"]
+async fn a_per_minute_limit_holds_after_a_blocked_event_loop() {
+    let embedded = Arc::new(Embedded::new(Limits::new()).unwrap());
+    let spec = sluice::client::by_minute(ConcurrencyLimitSpec::with_slots(1), 6_000);
+    embedded.set_most("tokens", Some(6_000)).unwrap();
+    embedded.create_limit("tokens", &spec).await.unwrap();
+    let client = Client::builder().store(embedded).build().unwrap();
+    let take = async |slots| client.rate_limit("tokens").occupy(slots).acquire().await;
+    take(100).await.unwrap();
+    let takes = [4_000, 4_000].map(async |slots| take(slots).await.unwrap());
+    let finished = after_a_blocked_loop(takes.into(), Duration::from_secs(9)).await;
+    let apart = finished[1] - finished[0];
+    assert!(apart > Duration::from_secs(59), "{apart:?}");
+}

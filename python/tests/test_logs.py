@@ -77,3 +77,10 @@ with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu"):
     assert ended.returncode == 0, ended.stderr
     told = [line.split(" (")[0] for line in ended.stderr.splitlines()]
     assert sorted(told) == ["acquired db=1", "acquired gpu=1", "released db=1", "released gpu=1"]
+
+
+def test_spent_warns_about_a_misspelt_limit(caplog: pytest.LogCaptureFixture) -> None:
+    with sluice.embedded({"api": "5/s"}):
+        sluice.rate_limit("api")
+        sluice.spent("apii", 5)
+        assert wait_for(caplog, "limit apii does not exist").levelname == "WARNING"

@@ -20,6 +20,10 @@ use crate::reuse::{Kept, Offer};
 
 /// Longest wait of a single try for the controller's answer. A running controller answers within five seconds.
 const TRY_PATIENCE: Duration = Duration::from_secs(15);
+/// A shorter timeout may expire before the controller can respond at all, so such a request first tries once.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long that first attempt waits for the controller.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between tries. Each pause is made up to half longer or shorter at random.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -77,13 +81,7 @@ impl Request {
     /// Tries once, and does not wait.
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
-        match wait(self).await {
-            Ok(slots) => Ok(slots),
-            Err(AcquireError::Timeout {
-                request, detail, ..
-            }) => Err(TryAcquireError::Full { request, detail }),
-            Err(error) => Err(error.into()),
-        }
+        wait(self).await.map_err(full_if_timed_out)
     }
 
     /// Acquires the slots, runs the body and releases the slots. If the slots are lost, the body is cancelled (dropped
@@ -150,6 +148,16 @@ impl Client {
     }
 }
 
+/// Converts the error of a request that tried once.
+pub(crate) fn full_if_timed_out(error: AcquireError) -> TryAcquireError {
+    match error {
+        AcquireError::Timeout {
+            request, detail, ..
+        } => TryAcquireError::Full { request, detail },
+        error => error.into(),
+    }
+}
+
 async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
     let started = request.client.engine().now();
     let patience = request.draft.timeout.unwrap_or(Duration::MAX);
@@ -181,13 +189,42 @@ async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
     }
 }
 
-async fn wait(request: Request) -> Result<Slots, AcquireError> {
-    begin(request)?.held().await
+/// How a request is sent.
+#[derive(Clone, Copy)]
+enum Attempt {
+    /// With its own timeout.
+    Normal,
+    /// Trying once, ahead of a wait for the rest of this short timeout.
+    First(Duration),
 }
 
-/// Begins the acquisition. A request that asks for nothing counts as held immediately.
+async fn wait(request: Request) -> Result<Slots, AcquireError> {
+    let is_remote = || request.client.engine().store().direct().is_none();
+    match request.draft.timeout {
+        Some(timeout) if !timeout.is_zero() && timeout < SHORT_TIMEOUT && is_remote() => {
+            Box::pin(wait_briefly(request, timeout)).await
+        }
+        _ => begin(request, Attempt::Normal)?.held().await,
+    }
+}
+
+/// Tries once, and then waits for the rest of a short timeout.
+async fn wait_briefly(mut request: Request, timeout: Duration) -> Result<Slots, AcquireError> {
+    let first = begin(request.clone(), Attempt::First(timeout))?;
+    let spent = match first.held().await {
+        Err(AcquireError::Timeout { waited, .. }) if waited < timeout => waited,
+        result => return result,
+    };
+    request.draft.timeout = Some(timeout - spent);
+    let mut result = begin(request, Attempt::Normal)?.held().await;
+    if let Err(AcquireError::Timeout { waited, .. }) = &mut result {
+        *waited += spent;
+    }
+    result
+}
+
 /// Begins the acquisition. Returns its guard before anything is granted. A request that asks for nothing counts as held.
-fn begin(request: Request) -> Result<PendingAcquire, AcquireError> {
+fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::held_already(Slots::nothing()));
     };
@@ -201,14 +238,17 @@ fn begin(request: Request) -> Result<PendingAcquire, AcquireError> {
     }
     let may_share = plan.may_share;
     let tried_once = plan.timeout == Some(Duration::ZERO);
+    let (patience, retries_within, plan) = match attempt {
+        Attempt::First(timeout) => (Some(FIRST_ATTEMPT_TIMEOUT), timeout, plan.tried_once()),
+        Attempt::Normal if tried_once => (Some(TRY_PATIENCE), Duration::ZERO, plan),
+        Attempt::Normal => (plan.timeout, Duration::ZERO, plan),
+    };
     let begun = begin_any(
         kept,
         AcquireRequest {
-            patience: match plan.timeout {
-                Some(Duration::ZERO) => Some(TRY_PATIENCE),
-                timeout => timeout,
-            },
+            patience,
             tried_once,
+            retries_within,
             cancel: request.cancel,
             explanation: request.explanation,
             ..AcquireRequest::of(plan)
@@ -236,13 +276,13 @@ fn begin_any(
     {
         return claim::begin_at_once(engine, direct, request);
     }
-    request.plan.name_pool();
-    if request.plan.take().is_some() {
-        return kept.begin_take(request);
+    if let Some(takes) = request.plan.takes() {
+        return kept.begin_take(request, takes);
     }
+    request.plan.name_pool();
     match kept.ask(&request.plan) {
         Offer::Claim(kept_claim) => kept.lend(kept_claim, request.plan.shown),
-        Offer::Waits if !request.tried_once => kept.wait(request),
+        Offer::Waits if request.plan.may_wait() => kept.wait(request),
         Offer::Waits | Offer::Own => claim::begin(engine, request),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::client::{Client, Defaults};
 #[cfg(feature = "cluster")]
 use crate::cluster::Cluster;
-use crate::data::{Clock, ConnectError, Draft, Pod, SystemClock};
+use crate::data::{Clock, ConnectError, Draft, Pod, SeededBug, SystemClock};
 use crate::embedded::{Embedded, EmbeddedError, Limits};
 use crate::engine::{Engine, Settings, Thread};
 use crate::hold::{Event, Listener};
@@ -41,6 +41,9 @@ pub struct ClientBuilder {
     store: Option<Arc<dyn Store>>,
     clock: Arc<dyn Clock>,
     listener: Option<Listener>,
+    seeded_bug: Option<SeededBug>,
+    #[cfg(feature = "testing")]
+    runtime: Option<tokio::runtime::Handle>,
 }
 
 impl Client {
@@ -93,6 +96,9 @@ impl ClientBuilder {
             store: None,
             clock: Arc::new(SystemClock::default()),
             listener: None,
+            seeded_bug: None,
+            #[cfg(feature = "testing")]
+            runtime: None,
         }
     }
 
@@ -124,6 +130,9 @@ impl ClientBuilder {
     /// immediately takes over what it held or waited for before. If a container makes the same request several times at
     /// once, in one process or in several, a number tells the claims apart. A claim with an id works as it does without
     /// a pod: a later request with the same id waits until the former holder must have stopped.
+    ///
+    /// Use this only if the process's exit ends its container. If the container keeps running, the slots of a killed
+    /// process stay taken, and its replacement takes them over immediately, while its children may still be working.
     pub fn pod(mut self, pod: Pod) -> Self {
         self.defaults.draft.pod = Some(pod);
         self
@@ -173,6 +182,22 @@ impl ClientBuilder {
         self
     }
 
+    /// Runs the client's tasks on this single-threaded runtime, whose clock a test controls.
+    #[cfg(feature = "testing")]
+    #[doc(hidden)]
+    pub fn runtime(mut self, runtime: tokio::runtime::Handle) -> Self {
+        self.runtime = Some(runtime);
+        self
+    }
+
+    /// Switches a deliberate bug on.
+    #[cfg(feature = "testing")]
+    #[doc(hidden)]
+    pub fn seeded_bug(mut self, bug: Option<SeededBug>) -> Self {
+        self.seeded_bug = bug;
+        self
+    }
+
     /// Calls this function for every event, on a thread of its own.
     pub fn on_event(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
         self.listener = Some(Arc::new(listener));
@@ -197,6 +222,12 @@ impl ClientBuilder {
     /// Like [`ClientBuilder::connect`], but uses only what the builder was given: it does not search for a
     /// configuration.
     pub fn build(mut self) -> Result<Client, ConnectError> {
+        if let Some((namespace, store)) = self.namespace.as_ref().zip(self.store.as_ref())
+            && namespace != store.namespace()
+        {
+            let used = store.namespace();
+            tracing::warn!(target: "sluice::client", "namespace {namespace} is ignored, because the store uses {used}");
+        }
         let thread = self.thread().map_err(ConnectError::NoThread)?;
         #[cfg(not(feature = "cluster"))]
         let store = self.store.ok_or(ConnectError::NothingGiven)?;
@@ -214,6 +245,7 @@ impl ClientBuilder {
             store,
             clock: self.clock,
             listener: self.listener,
+            seeded_bug: self.seeded_bug,
         };
         let engine = Engine::start(thread, settings).map_err(ConnectError::NoThread)?;
         let holder = &mut self.defaults.draft.holder;
@@ -228,6 +260,10 @@ impl ClientBuilder {
     }
 
     fn thread(&self) -> std::io::Result<Thread> {
+        #[cfg(feature = "testing")]
+        if let Some(runtime) = &self.runtime {
+            return Ok(Thread::current(runtime.clone()));
+        }
         #[cfg(feature = "cluster")]
         if self.client.is_some() && self.store.is_none() {
             return Thread::lasting();

@@ -73,9 +73,9 @@ impl Client {
     }
 
     /// Call this in a forked child that has a copy of this client, before the child connects a client of its own. The
-    /// copy holds the names of the parent's claims in its pod. Without this call, those names stay taken until the
-    /// child ends, even if the parent ends first. The parent keeps everything. The copy itself cannot be used in the
-    /// child.
+    /// copy locks the names of the parent's claims in its pod, and the parent's idle-claims file. Without this call,
+    /// both stay locked until the child exits, even if the parent exits first. The parent keeps everything. The copy
+    /// itself cannot be used in the child.
     ///
     /// ```
     /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
@@ -85,6 +85,7 @@ impl Client {
     /// ```
     pub fn after_fork(&self) {
         self.engine().claim_names.abandon();
+        self.engine().record.abandon();
     }
 
     /// Reads how much of these limits is held, who holds it, and how many requests wait. Takes nothing. The first

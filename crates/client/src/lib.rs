@@ -79,7 +79,7 @@ pub use data::{
 };
 pub use data::{Belief, ClaimRef, Explanation, Keys, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
-pub use data::{Clock, Stamp, SystemClock, backoff, random};
+pub use data::{Clock, SeededBug, Stamp, SystemClock, backoff, random};
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};
 pub use drain::DrainGuard;

@@ -1,16 +1,23 @@
 //! Rate limits: slots that are taken once and come back with time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
+use crate::acquire::full_if_timed_out;
 use crate::client::Client;
 use crate::data::{AcquireError, Draft, Explanation, Keys, TryAcquireError, locked};
 use crate::hold::Tracker;
 use crate::request::Request;
-use crate::taking::Taking;
+use crate::reuse::Spend;
+use crate::taking::{READ_WITHIN, take};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
+
+/// The maximum amount of one call of [`Client::spent`], in either direction.
+const SPENT_MAX: i64 = 1_000_000;
 
 /// A request to take slots from limits with `decay`. It takes all of them at once, or none. Nothing is held, and
 /// nothing is given back.
@@ -38,9 +45,12 @@ impl Client {
         RateLimit::new(self.clone(), keys, self.defaults().draft.clone())
     }
 
-    /// Says after a call how many slots of a rate limit it has used beyond those that were taken for it; less than 0 if it
-    /// has used fewer. The next request for this limit by this client or a clone takes so many more, or fewer. Returns
-    /// immediately and sends nothing. More than a million counts as a million.
+    /// Reports how many slots of a rate limit a call used beyond those that were taken for it, or a negative number if it
+    /// used fewer. The next request of this client or a clone for the limit takes that many more, or fewer. A refund
+    /// counts only until the limit has refilled those slots.
+    ///
+    /// Returns immediately. Logs a warning for a limit that does not exist, and for more than a million slots, which
+    /// count as a million.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -55,13 +65,46 @@ impl Client {
     /// # }
     /// ```
     pub fn spent(&self, keys: impl Keys, slots: i64) {
+        let clamped = slots.clamp(-SPENT_MAX, SPENT_MAX);
         for key in keys.keys() {
             if let Err(why) = QualifiedKey::check(&key) {
-                tracing::warn!(target: "sluice::client", "spent: limit {key:?}: {why}");
-            } else if !locked(self.owed()).spend(&self.key(&key, None), slots) {
-                tracing::warn!(target: "sluice::client", "spent: limit {key} is one too many, and nothing is noted for it");
+                warn!(target: "sluice::client", "spent: limit {key:?}: {why}");
+                continue;
+            }
+            if clamped != slots {
+                warn!(target: "sluice::client", "spent: {slots} slots of limit {key} count as {clamped}, the maximum");
+            }
+            let (limit, now) = (self.key(&key, None), self.engine().now());
+            let spend = locked(self.owed()).spend(&limit, clamped, now);
+            match spend {
+                Spend::Recorded => {}
+                Spend::NewLimit => self.warn_unless_rate_limit(limit),
+                Spend::TooManyLimits => warn!(
+                    target: "sluice::client",
+                    "spent: failed to record {slots} slots of limit {key}: too many limits have unsettled debts"
+                ),
             }
         }
+    }
+
+    /// Checks in the background that a limit exists and has `decay`. Otherwise its debt would never be settled.
+    fn warn_unless_rate_limit(&self, limit: String) {
+        if self.engine().check_process().is_err() {
+            return;
+        }
+        let engine = Arc::clone(self.engine());
+        self.engine().spawn(async move {
+            let status = engine.read_limit(&limit, READ_WITHIN).await;
+            let cause = match status.found {
+                None if status.missing => "does not exist",
+                Some(found) if found.decay.is_none() => "has no decay",
+                _ => return,
+            };
+            warn!(
+                target: "sluice::client",
+                "spent: limit {limit} {cause}, so nothing is charged; use the name that you pass to rate_limit"
+            );
+        });
     }
 }
 
@@ -79,7 +122,7 @@ impl RateLimit {
         Self(self.0.worker(worker))
     }
 
-    pub(crate) fn tracked(mut self, tracker: std::sync::Arc<Tracker>) -> Self {
+    pub(crate) fn tracked(mut self, tracker: Arc<Tracker>) -> Self {
         self.0.tracker = Some(tracker);
         self
     }
@@ -132,23 +175,13 @@ impl RateLimit {
 
     /// Waits in the queue until all slots are taken.
     pub async fn acquire(self) -> Result<(), AcquireError> {
-        let mut request = self.0;
-        let taking = Taking::begin(&mut request).await?;
-        // The guard holds nothing, so dropping it does not give the taken slots back.
-        drop(request.acquire().await?);
-        taking.granted().await
+        take(self.0).await
     }
 
     /// Takes the slots if that is possible immediately.
     pub async fn try_acquire(self) -> Result<(), TryAcquireError> {
         let mut request = self.0.timeout(Duration::ZERO);
-        let taking = match Taking::begin(&mut request).await {
-            Err(AcquireError::Timeout {
-                request, detail, ..
-            }) => return Err(TryAcquireError::Full { request, detail }),
-            begun => begun?,
-        };
-        drop(request.try_acquire().await?);
-        Ok(taking.granted().await?)
+        request.max_retries = None;
+        take(request).await.map_err(full_if_timed_out)
     }
 }

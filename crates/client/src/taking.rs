@@ -1,171 +1,254 @@
-//! How many slots a request for a rate takes: those that it names, and what the process owes or has to its credit
-//! (`owed`). If a limit serves larger requests than it has slots at once, this also waits until one is let through.
+//! Charges one call to its rate limits: settles the client's balance (`reuse/owed.rs`), takes the slots, and makes sure
+//! that they are still fresh when the caller proceeds.
 //!
-//! Dropping a [`Taking`] before [`Taking::granted`] undoes it, so a request that fails or is given up leaves all of it
-//! owed. Tested by `tests/sdk_bodies/rates.rs` and `tests/embedded.rs`.
+//! A take counts at the moment of its grant. A caller that is polled much later, as in a blocked event loop, would
+//! start its call in a window that was never charged for it, together with all others that were granted meanwhile. Such
+//! a take is repeated. Tested by `tests/workloads`, `tests/sdk_bodies/rates.rs` and `tests/embedded.rs`.
 
 use std::future::pending;
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
+use futures::future::join_all;
+use sluice_api::Decay;
 
 use crate::client::Client;
-use crate::data::{AcquireError, LimitStatus, Stamp, Wanted, locked, merged};
+use crate::data::{AcquireError, SeededBug, Stamp, locked, merged};
 use crate::request::Request;
+use crate::reuse::KnownLimit;
 use crate::store::Take;
 
-/// The longest wait for the number of slots of a limit.
-const READ_WITHIN: Duration = Duration::from_secs(5);
-/// What is left of a timeout at least, because a timeout of 0 has another meaning.
+/// The timeout for reading a limit.
+pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
+/// The least remaining timeout, because a timeout of 0 means trying once.
 const LEFT_MIN: Duration = Duration::from_millis(1);
+/// How long after its grant a take may reach its caller. It doubles with each repetition, so that an event loop that
+/// is always slow still makes progress.
+const FRESH_FOR: Duration = Duration::from_millis(200);
 
-/// What a request under way takes.
-pub(crate) struct Taking {
-    client: Client,
+/// One call's charge. Dropping it before the grant restores the client's balance.
+struct Taking {
+    /// The request, with the slots that the caller named.
+    request: Request,
+    /// The slots to take in total, in the order of the request's limits.
     takes: Vec<Take>,
-    /// It asks a limit for more slots than that has at once.
-    is_large: bool,
-    is_granted: bool,
+    is_settled: bool,
     begun: Stamp,
-    timeout: Option<Duration>,
-    cancel: Option<CancellationToken>,
+}
+
+/// Takes the slots of a request from its rate limits.
+pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
+    if request.draft.slots.iter().any(|(_, slots)| *slots == 0) {
+        // Validation rejects the request.
+        return request.acquire().await.map(drop);
+    }
+    request.client.engine().check_process()?;
+    request.draft.slots = merged(std::mem::take(&mut request.draft.slots));
+    let mut taking = Taking::begin(request).await;
+    let mut tolerance = FRESH_FOR;
+    loop {
+        let (granted_at, is_large) = taking.acquire().await?;
+        let mut is_stale = taking.is_stale(granted_at, tolerance, is_large).await;
+        if taking.revoke_expired_discounts() {
+            continue;
+        }
+        if !is_stale && is_large {
+            // The slots are used up even if the caller gives up during the pause.
+            taking.settle();
+            let due = taking.let_through().await?;
+            is_stale = taking.is_stale(due, tolerance, true).await;
+        }
+        if !is_stale {
+            taking.settle();
+            return Ok(());
+        }
+        tolerance = tolerance.saturating_mul(2);
+    }
+}
+
+/// Reads a limit into the client's account of it.
+async fn read_limit(client: &Client, limit: &str, within: Duration) {
+    let engine = client.engine();
+    let status = engine.read_limit(limit, within.min(READ_WITHIN)).await;
+    let known = status.found.as_ref().and_then(|found| {
+        let slots = u32::try_from(found.slots?).ok()?;
+        let never_refills = Decay {
+            slots: 1,
+            per_seconds: i32::MAX,
+        };
+        let decay = match engine.has_bug(SeededBug::CreditNeverExpires) {
+            true => Some(never_refills),
+            false => found.decay,
+        };
+        Some(KnownLimit {
+            slots: client.pace(limit).map_or(slots, |pace| pace.most),
+            decay,
+        })
+    });
+    let mut owed = locked(client.owed());
+    let is_unsettled = !owed.read(limit, known, engine.now()) && owed.has_balance(limit);
+    drop(owed);
+    if is_unsettled && !status.missing {
+        tracing::warn!(
+            target: "sluice::client",
+            "failed to read limit {limit}; what was reported through `spent` stays unsettled until it can be read. \
+             Check that this account has get permission on the limit"
+        );
+    }
 }
 
 impl Taking {
-    /// Changes a request so that it settles what the process owes.
-    pub(crate) async fn begin(request: &mut Request) -> Result<Self, AcquireError> {
-        let mut taking = Self {
-            client: request.client.clone(),
-            takes: Vec::new(),
-            is_large: false,
-            is_granted: false,
-            begun: request.client.engine().now(),
-            timeout: request.draft.timeout,
-            cancel: request.cancel.clone(),
-        };
-        let draft = &mut request.draft;
-        // The check of the request refuses this.
-        if draft.slots.iter().any(|(_, slots)| *slots == 0) {
-            return Ok(taking);
-        }
-        draft.slots = merged(std::mem::take(&mut draft.slots));
-        let worker = draft.worker.as_deref();
+    async fn begin(request: Request) -> Self {
+        let (client, draft) = (&request.client, &request.draft);
         let takes = draft.slots.iter().map(|(name, slots)| Take {
-            limit: taking.client.key(name, worker),
+            limit: client.key(name, draft.worker.as_deref()),
             named: *slots,
             slots: *slots,
         });
-        taking.takes = takes.collect();
-        if taking.read_slots().await
-            && let Some(timeout) = draft.timeout.filter(|timeout| !timeout.is_zero())
-        {
-            draft.timeout = Some(timeout.saturating_sub(taking.waited()).max(LEFT_MIN));
+        let mut taking = Self {
+            takes: takes.collect(),
+            is_settled: false,
+            begun: client.engine().now(),
+            request,
+        };
+        if taking.needs_read() {
+            Box::pin(taking.read_limits()).await;
         }
-        taking.settle();
-        for ((_, slots), take) in draft.slots.iter_mut().zip(&taking.takes) {
-            let pace = taking.client.pace(&take.limit);
+        let (client, now) = (&taking.request.client, taking.now());
+        let mut owed = locked(client.owed());
+        for take in &mut taking.takes {
+            take.slots = owed.take(&take.limit, take.named, now);
+        }
+        drop(owed);
+        taking
+    }
+
+    fn client(&self) -> &Client {
+        &self.request.client
+    }
+
+    fn now(&self) -> Stamp {
+        self.client().engine().now()
+    }
+
+    /// Returns whether there is a balance to settle on a limit that has not been read recently.
+    fn needs_read(&self) -> bool {
+        let owed = locked(self.client().owed());
+        let mut limits = self.takes.iter().map(|take| &take.limit);
+        limits.any(|limit| owed.has_balance(limit) && owed.is_unread(limit, self.begun))
+    }
+
+    /// Reads the limits that have not been read recently.
+    async fn read_limits(&self) {
+        let timeout = self.request.draft.timeout.filter(|it| *it >= FRESH_FOR);
+        let (within, now) = (timeout.unwrap_or(READ_WITHIN), self.now());
+        let limits = self.takes.iter().map(|take| &take.limit);
+        let unread = limits.filter(|limit| locked(self.client().owed()).is_unread(limit, now));
+        join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
+    }
+
+    /// Takes the slots. Returns when they were granted, if the caller had to wait, and whether the request is larger
+    /// than the burst of a per-minute limit. Then only the burst is taken, and [`Self::let_through`] charges the rest.
+    async fn acquire(&self) -> Result<(Option<Stamp>, bool), AcquireError> {
+        let mut request = self.request.clone();
+        let mut is_large = false;
+        for ((_, slots), take) in request.draft.slots.iter_mut().zip(&self.takes) {
+            let pace = self.client().pace(&take.limit);
             let pace = pace.filter(|pace| (pace.at_once..=pace.most).contains(&take.slots));
             *slots = pace.map_or(take.slots, |pace| pace.at_once);
-            taking.is_large |= *slots < take.slots;
+            is_large |= *slots < take.slots;
         }
-        if taking.is_large {
-            let direct = taking.client.engine().store().direct();
-            let wait = direct.map(|direct| direct.least_wait(&taking.takes));
-            // A request that can be in time waits in the queue, where no later one overtakes it.
-            if let Some(wait) = wait.filter(|wait| taking.is_late(*wait)) {
-                taking.pause(wait).await?;
-            }
+        let direct = self.client().engine().store().direct().filter(|_| is_large);
+        let wait = direct.map(|direct| direct.least_wait(&self.takes));
+        // A request that can be in time waits in the queue, where no later one overtakes it.
+        if let Some(wait) = wait.filter(|wait| self.exceeds_timeout(*wait)) {
+            self.pause(wait).await?;
         }
-        Ok(taking)
+        let timeout = request.draft.timeout.as_mut().filter(|it| !it.is_zero());
+        if let Some(timeout) = timeout {
+            // Whole milliseconds, so that the first attempt has exactly the caller's timeout.
+            let waited = Duration::from_millis(self.waited().as_millis().try_into().unwrap_or(0));
+            *timeout = timeout.saturating_sub(waited).max(LEFT_MIN);
+        }
+        // The guard holds nothing, so dropping it does not return the slots.
+        let slots = request.acquire().await?;
+        let granted_at = slots.hold().and_then(|it| it.grant(|it| it.notified_at));
+        Ok((granted_at, is_large))
     }
 
-    /// The limits to which something is owed, if it has to be read how many slots they have.
-    fn unread(&self) -> Vec<Wanted> {
-        let owed = locked(self.client.owed());
-        let limits = self.takes.iter().map(|take| &take.limit);
-        let unread = limits.filter(|limit| owed.is_unread(limit, self.begun));
-        let wanted = unread.map(|limit| Wanted {
-            lock: false,
-            key: limit.clone(),
-        });
-        wanted.collect()
+    /// Charges the rest of a large request, and waits until the last minute has capacity for it. Returns when that was.
+    async fn let_through(&self) -> Result<Option<Stamp>, AcquireError> {
+        let direct = self.client().engine().store().direct();
+        let wait = direct.map_or(Duration::ZERO, |direct| direct.let_through(&self.takes));
+        let now = self.now();
+        self.pause(wait).await?;
+        Ok(Some(Stamp {
+            monotonic: now.monotonic + wait,
+            wall: now.wall + wait,
+        }))
     }
 
-    /// Reads how many slots these limits have. False if there are none.
-    async fn read_slots(&self) -> bool {
-        let unread = self.unread();
-        if unread.is_empty() {
+    /// Returns whether the caller was polled too long after the grant.
+    async fn is_stale(&self, granted: Option<Stamp>, tolerance: Duration, is_large: bool) -> bool {
+        let age = || granted.map_or(Duration::ZERO, |at| self.now().at_most_since(at));
+        if age() <= tolerance || self.client().engine().has_bug(SeededBug::LateTakeAccepted) {
             return false;
         }
-        let timeout = self.timeout.filter(|timeout| !timeout.is_zero());
-        let within = timeout.map_or(READ_WITHIN, |timeout| timeout.min(READ_WITHIN));
-        let wanted = unread.clone();
-        let read = self.client.engine().ask(move |store| async move {
-            let read = tokio::time::timeout(within, store.limit_statuses(&wanted));
-            read.await.unwrap_or_default()
-        });
-        let mut read = read.await.unwrap_or_default().into_iter();
-        for Wanted { key, .. } in unread {
-            let status = read.next().unwrap_or_default();
-            let slots = self.slots_of(&key, &status);
-            let is_known = locked(self.client.owed()).read(&key, slots, self.begun);
-            if !is_known && !status.missing {
-                tracing::warn!(
-                    target: "sluice::client",
-                    "limit {key} could not be read, so requests take no more than they name for now, and what was spent \
-                     beyond that stays owed; this program needs the right to get the limit"
-                );
+        if is_large {
+            return true;
+        }
+        // A delay in which no slot refills cannot add one to any window.
+        Box::pin(self.read_limits()).await;
+        let owed = locked(self.client().owed());
+        let mut slot_times = self.takes.iter().map(|take| owed.slot_time(&take.limit));
+        slot_times.any(|time| time.is_none_or(|time| age() > time))
+    }
+
+    /// Removes the discounts whose credit expired while the request was waiting. Returns whether there were any.
+    fn revoke_expired_discounts(&mut self) -> bool {
+        let (client, mut is_revoked) = (&self.request.client, false);
+        let discounted = self.takes.iter_mut().filter(|it| it.slots < it.named);
+        for take in discounted.filter(|_| !self.is_settled) {
+            let (discount, now) = (take.named - take.slots, client.engine().now());
+            if locked(client.owed()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
+                take.slots = take.named;
+                is_revoked = true;
             }
         }
-        true
+        is_revoked
     }
 
-    /// The most slots that one request may take of a limit.
-    fn slots_of(&self, limit: &str, status: &LimitStatus) -> Option<u32> {
-        let slots = status.found.as_ref()?.slots?;
-        match self.client.pace(limit) {
-            Some(pace) => Some(pace.most),
-            None => u32::try_from(slots).ok(),
-        }
-    }
-
+    /// Records the grant in the client's accounts, once.
     fn settle(&mut self) {
-        let mut owed = locked(self.client.owed());
-        for take in &mut self.takes {
-            take.slots = owed.take(&take.limit, take.named);
+        if std::mem::replace(&mut self.is_settled, true) {
+            return;
         }
-    }
-
-    /// The request was granted: what it has taken is settled. Returns when it is let through.
-    pub(crate) async fn granted(mut self) -> Result<(), AcquireError> {
-        self.is_granted = true;
-        let direct = self.client.engine().store().direct();
-        match direct.filter(|_| self.is_large) {
-            Some(direct) => self.pause(direct.let_through(&self.takes)).await,
-            None => Ok(()),
+        let now = self.now();
+        let mut owed = locked(self.client().owed());
+        for take in &self.takes {
+            owed.granted(&take.limit, take.named, take.slots, now);
         }
     }
 
     fn waited(&self) -> Duration {
-        self.client.engine().now().at_most_since(self.begun)
+        self.now().at_most_since(self.begun)
     }
 
-    fn is_late(&self, wait: Duration) -> bool {
-        self.timeout
-            .is_some_and(|timeout| self.waited().saturating_add(wait) > timeout)
+    fn exceeds_timeout(&self, wait: Duration) -> bool {
+        let timeout = self.request.draft.timeout;
+        timeout.is_some_and(|timeout| self.waited().saturating_add(wait) > timeout)
     }
 
-    /// Waits for so long, or fails when the timeout of the request has passed.
+    /// Waits for this long, or fails when the request's timeout expires.
     async fn pause(&self, wait: Duration) -> Result<(), AcquireError> {
         if wait.is_zero() {
             return Ok(());
         }
-        let engine = self.client.engine();
-        let is_late = self.is_late(wait);
-        let left = self.timeout.map(|it| it.saturating_sub(self.waited()));
-        let time = left.map_or(wait, |left| left.min(wait));
+        let engine = self.client().engine();
+        let times_out = self.exceeds_timeout(wait);
+        let timeout = self.request.draft.timeout;
+        let time = timeout.map_or(wait, |it| it.saturating_sub(self.waited()).min(wait));
         let cancelled = async {
-            match &self.cancel {
+            match &self.request.cancel {
                 Some(cancel) => cancel.cancelled().await,
                 None => pending().await,
             }
@@ -179,7 +262,7 @@ impl Taking {
             biased;
             () = cancelled => Err(AcquireError::Cancelled { request: self.shown() }),
             () = closed => Err(AcquireError::Closed),
-            () = engine.pause(time) => match is_late {
+            () = engine.pause(time) => match times_out {
                 false => Ok(()),
                 true => Err(AcquireError::Timeout {
                     request: self.shown(),
@@ -191,7 +274,7 @@ impl Taking {
         }
     }
 
-    /// What it takes, as in `llm-calls=1, llm-tokens=1843`.
+    /// Formats the slots to take, as in `llm-calls=1, llm-tokens=1843`.
     fn shown(&self) -> String {
         let takes = self.takes.iter();
         let takes = takes.map(|take| format!("{}={}", take.limit, take.slots));
@@ -201,12 +284,13 @@ impl Taking {
 
 impl Drop for Taking {
     fn drop(&mut self) {
-        if self.is_granted {
+        if self.is_settled {
             return;
         }
-        let mut owed = locked(self.client.owed());
+        let now = self.now();
+        let mut owed = locked(self.client().owed());
         for take in self.takes.iter().filter(|take| take.named != take.slots) {
-            owed.undo(&take.limit, take.named, take.slots);
+            owed.undo(&take.limit, take.named, take.slots, now);
         }
     }
 }

@@ -73,6 +73,34 @@ async fn what_a_killed_program_kept_unused_is_free_soon() {
     finish_empty(world, "gpu").await;
 }
 
+/// Starts another use of a pooled claim, and keeps using it until it is killed.
+#[tokio::test]
+#[ignore = "a program that another test runs"]
+async fn busy_program() {
+    let client = client_of_program().await;
+    for _ in 0..5 {
+        let slots = client.concurrency("gpu").acquire().await.unwrap();
+        slots.release().await.unwrap();
+    }
+    let _slots = client.concurrency("gpu").acquire().await.unwrap();
+    say("holds");
+    std::future::pending::<()>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pooled_claim_that_is_in_use_at_a_kill_stays_taken_for_its_lease() {
+    let world = World::with_limit("sdk-kept-busy", "gpu", 1).await;
+    let (program, _) = said(start(&world, "sdk::ended::busy_program")).await;
+    drop(program);
+    let killed = Instant::now();
+    let client = client(&world).await;
+    let next = client.concurrency("gpu").acquire().await.unwrap();
+    let waited = killed.elapsed();
+    assert!(waited > LEASE.mul_f64(0.6), "{waited:?}");
+    next.release().await.unwrap();
+    finish_empty(world, "gpu").await;
+}
+
 /// A stopped process is as silent as a dead one. It can go on, so its slots are not free before its lease is over.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_stopped_program_keeps_is_not_free() {

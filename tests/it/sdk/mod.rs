@@ -5,6 +5,7 @@
 
 mod basics;
 mod beliefs;
+mod bursts;
 mod crowd;
 mod dropping;
 mod ended;

@@ -1,5 +1,6 @@
 //! Programs that take often from a rate hold a part of it, and count their takes themselves.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -100,5 +101,34 @@ async fn a_pod_gets_its_part_of_a_rate_and_a_new_rate_holds_soon() {
     assert!((takers.count() - before) as f64 <= most);
     takers.stop().await;
     drop(client);
+    finish_empty(world, "api").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_rates_in_one_call_are_served_from_parts() {
+    let world = world("rate-two").await;
+    let tokens = json!({"slots": 100_000, "decay": {"slots": 100_000, "perSeconds": 1}});
+    world.limit_with("tokens", tokens).await;
+    let (here, there) = (client(&world).await, client(&world).await);
+    let callers = [&here, &there].map(|client| {
+        let client = client.clone();
+        Repeated::start(4, move || {
+            let take = client.rate_limit("api").slots("tokens", 700).acquire();
+            async { take.await.unwrap() }
+        })
+    });
+    for program in &callers {
+        program.goes_on(&world, 200).await;
+    }
+    let claims = world.all_claims().await;
+    let parts = claims.iter().filter(|claim| claim.spec.reusable);
+    let limits: BTreeSet<&str> = parts.map(|it| it.spec.slots[0].limit.as_str()).collect();
+    assert_eq!(limits, ["api", "tokens"].into());
+    let mut takes = Vec::new();
+    for program in callers {
+        takes.extend(program.stop().await);
+    }
+    within_the_rate(takes);
+    drop((here, there));
     finish_empty(world, "api").await;
 }

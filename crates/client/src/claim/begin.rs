@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Slots, acquire, ended, left_behind, news};
 use crate::data::{AcquireError, Explanation, Plan, random};
-use crate::engine::{Counted, Engine, NUMBERS_MAX};
+use crate::engine::{Counted, Engine};
 use crate::hold::Hold;
 
 /// An acquisition that is to begin.
@@ -19,6 +19,8 @@ pub(crate) struct AcquireRequest {
     pub(crate) patience: Option<Duration>,
     /// The caller does not want to wait: the request is tried once.
     pub(crate) tried_once: bool,
+    /// If the controller reports a timeout within this time, the caller retries, so it needs no event or explanation.
+    pub(crate) retries_within: Duration,
     pub(crate) cancel: Option<CancellationToken>,
     /// Receives what stood in the way, if the caller wants to know that.
     pub(crate) explanation: Option<Explanation>,
@@ -46,6 +48,7 @@ impl AcquireRequest {
             plan,
             patience: None,
             tried_once: false,
+            retries_within: Duration::ZERO,
             cancel: None,
             explanation: None,
             recalled: None,
@@ -88,28 +91,23 @@ pub(crate) fn begin(
     engine: &Arc<Engine>,
     request: AcquireRequest,
 ) -> Result<PendingAcquire, AcquireError> {
-    let is_kept = request.plan.spec.reusable;
-    let (name, name_lock) = match (&request.plan.id, &request.plan.pod) {
-        (Some(id), _) => (id.clone(), None),
-        (None, None) => (random::name("claim-"), None),
+    let hold = Hold::named_later(engine.clock());
+    let hold = match request.plan.spec.reusable {
+        true => hold.kept(),
+        false => hold,
+    };
+    match (&request.plan.id, &request.plan.pod) {
+        (Some(id), _) => hold.set_name(id),
+        (None, None) => hold.set_name(&random::name("claim-")),
+        // A name in a pod costs a socket, so it is taken only once the claim is admitted.
         (None, Some(pod)) => {
             if !engine.looked_for_left_behind.swap(true, Ordering::Relaxed) {
                 left_behind::release_later(engine, pod.clone(), request.plan.lease());
             }
-            let name = pod.claim_name(&request.plan.spec);
-            let name_lock = engine.claim_names.numbered(&name).ok_or_else(|| {
-                AcquireError::Unavailable(format!(
-                    "{}: this container has {NUMBERS_MAX} acquisitions for the same already",
-                    request.plan.shown
-                ))
-            })?;
-            (name_lock.as_str().to_owned(), Some(name_lock))
         }
-    };
-    let hold = Hold::new(engine.clock(), name.as_str().into());
-    let hold = if is_kept { hold.kept() } else { hold };
+    }
     let begun = launch(engine, hold, |counted, hold, reply| {
-        acquire(counted, hold, request, reply, name_lock)
+        acquire(counted, hold, request, reply)
     });
     // It goes on for as long as an acquisition waits, so it begins after this one.
     ended::look(engine);

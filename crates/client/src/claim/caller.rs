@@ -1,15 +1,17 @@
 //! The caller of an acquisition: how long it waits, what ends the wait, and how it gets its answer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use super::diagnosis::diagnose;
 use super::{AcquireRequest, Recalled, Reply};
-use crate::data::{AcquireError, Explanation, Plan, Stamp, Wanted, seconds, sleep};
+use crate::data::{AcquireError, Explanation, Plan, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, Events, Hold, Intent};
 use crate::store::why;
@@ -40,6 +42,7 @@ pub(crate) struct Caller {
     begun: Stamp,
     deadline: Option<Instant>,
     tried_once: bool,
+    retries_within: Duration,
     cancel: Option<CancellationToken>,
     explanation: Option<Explanation>,
     recalled: Option<Recalled>,
@@ -64,6 +67,7 @@ impl Caller {
             begun: engine.now(),
             deadline: deadline.and_then(|time| Instant::now().checked_add(time)),
             tried_once: request.tried_once,
+            retries_within: request.retries_within,
             cancel: request.cancel,
             explanation: request.explanation,
             recalled: request.recalled,
@@ -89,22 +93,29 @@ impl Caller {
             if hold.belief().is_some() || hold.intent() != Intent::Keep {
                 return;
             }
-            let wanted = plan.wanted();
-            let claim = claim_of(&engine, &hold, &wanted);
-            let look = why::look(
-                engine.store().as_ref(),
-                &wanted,
-                LONG_WAIT,
-                claim.as_deref(),
-            );
-            let (why, _) = look.await;
-            info!(target: "sluice::client", request = plan.shown, why, "waiting");
+            if let Ok((why, _)) = diagnose(&engine, &hold, plan.wanted(), LONG_WAIT, false).await {
+                info!(target: "sluice::client", request = plan.shown, why, "waiting");
+            }
         });
     }
 
     /// What the caller asks for.
     pub(crate) fn plan(&self) -> &Arc<Plan> {
         &self.plan
+    }
+
+    /// Returns whether the caller has no response yet.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.reply.is_some()
+    }
+
+    /// Waits for an event. Returns false if the caller gives up first.
+    pub(super) async fn wait_for(&mut self, event: impl Future<Output = ()>) -> bool {
+        tokio::select! {
+            biased;
+            () = event => true,
+            _ = self.gives_up() => false,
+        }
     }
 
     /// Waits until the caller gives up, and answers it. Once it has its answer, only the end of the guard counts.
@@ -181,6 +192,8 @@ impl Caller {
 
     /// Tells the caller that its slots are granted. False if the caller has gone.
     pub(crate) fn succeed(&mut self) -> bool {
+        let now = self.engine.now();
+        self.hold.grant(|it| it.notified_at = Some(now));
         self.answer(Ok(()))
     }
 
@@ -191,7 +204,15 @@ impl Caller {
 
     /// The controller reports that the timeout is over.
     pub(crate) fn timed_out(&mut self) {
-        self.late(true);
+        let waited = self.waited();
+        if waited >= self.retries_within {
+            return self.late(true);
+        }
+        self.fail(AcquireError::Timeout {
+            request: self.plan.shown.clone(),
+            waited,
+            detail: String::new(),
+        });
     }
 
     /// Answers a caller whose timeout is over: the error says what stands in the way. Unless the controller reported the
@@ -207,21 +228,12 @@ impl Caller {
         let told = || EventKind::TimedOut { waited };
         let events = self.engine.events();
         events.emit(&claim, uid.as_deref(), shown, told);
-        let store = Arc::clone(self.engine.store());
         let (request, wanted) = (shown.clone(), self.plan.wanted());
-        let made = claim_of(&self.engine, &self.hold, &wanted);
+        let diagnosis = diagnose(&self.engine, &self.hold, wanted, waited, !is_answered);
         let explanation = self.explanation.clone();
         let mut answer = Box::pin(async move {
-            let store = store.as_ref();
-            let answers = async {
-                match is_answered {
-                    true => Ok(()),
-                    false => why::answers(store, &claim, uid.is_some()).await,
-                }
-            };
-            let look = why::look(store, &wanted, waited, made.as_deref()).map(Ok);
-            let error = match futures::future::try_join(look, answers).await {
-                Ok(((detail, obstacles), ())) => {
+            let error = match diagnosis.await {
+                Ok((detail, obstacles)) => {
                     if let Some(explanation) = explanation {
                         explanation.fill(obstacles);
                     }
@@ -249,13 +261,5 @@ impl Caller {
     fn answer(&mut self, answer: Result<(), AcquireError>) -> bool {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(answer).is_ok())
-    }
-}
-
-/// Name of the claim that stands in the queue for an acquisition, if there is one.
-fn claim_of(engine: &Engine, hold: &Hold, wanted: &[Wanted]) -> Option<String> {
-    match hold.uid().is_empty() {
-        true => engine.asks_with(wanted),
-        false => Some(hold.name().to_owned()),
     }
 }

@@ -109,6 +109,16 @@ impl Life {
         life
     }
 
+    /// Returns a state machine that requests the same again, after this one has released its claim.
+    pub(super) fn restart(&self) -> Self {
+        Self::new(ClaimTerms::clone(&self.terms), Vec::new())
+    }
+
+    /// Returns whether the claim exists and is waiting for its grant.
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self.state, State::Waiting { .. })
+    }
+
     /// Whether the state machine can use versions of the claim now. Before that, the channel keeps the newest one.
     pub(super) fn listens(&self) -> bool {
         matches!(self.state, State::Waiting { .. } | State::Held { .. })

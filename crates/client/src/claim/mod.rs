@@ -8,6 +8,7 @@
 //! | `task` | the task, which carries out the actions and decides nothing |
 //! | `requests` | sends the requests, as calls of the store |
 //! | `caller` | the caller: how long it waits, and how it gets its answer |
+//! | `diagnosis` | reads why the caller is still waiting |
 //! | `begin`, `at_once` | what an acquisition begins with; with a store in the same process, most need no task |
 //! | `slots` | the guard that the caller gets |
 //! | `news` | passes what the one watch of a client reports to the task of each claim |
@@ -22,6 +23,7 @@ mod at_once;
 mod begin;
 mod caller;
 mod claiming;
+mod diagnosis;
 mod ended;
 mod holding;
 mod left_behind;
@@ -37,8 +39,8 @@ mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data::{AcquireError, ClaimRef, Plan, Pod, Stamp};
-use crate::engine::{Counted, Engine, NameLock};
+use crate::data::{AcquireError, ClaimRef, Plan, Pod, SeededBug, Stamp};
+use crate::engine::{Counted, Engine, NUMBERS_MAX, NameLock, Permit};
 use crate::hold::{Hold, Origin};
 use crate::store::DirectId;
 
@@ -52,20 +54,69 @@ use task::{Task, moment};
 
 /// Pause between two checks whether the command of a former `sluice run` has ended.
 const GUARDED_PAUSE: Duration = Duration::from_millis(100);
+/// The maximum number of claims of one client.
+const CLAIMS_MAX: usize = 10_000;
 /// Timeout for resuming a detached claim.
 const RESUME_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Runs an acquisition to its end. `name_lock`: only one process of the pod has this claim name at a time.
-async fn acquire(
-    counted: Counted,
-    hold: Arc<Hold>,
-    request: AcquireRequest,
-    reply: Reply,
-    name_lock: Option<NameLock>,
-) {
+/// Runs an acquisition to its end.
+async fn acquire(counted: Counted, hold: Arc<Hold>, request: AcquireRequest, reply: Reply) {
     let engine = Arc::clone(counted.engine());
     let mut caller = Caller::new(&engine, &hold, request, reply);
     let plan = Arc::clone(caller.plan());
+    let permit = enqueue(&engine, &plan);
+    if let Some(permit) = &permit
+        && !caller.wait_for(permit.admitted()).await
+    {
+        return hold.end(Ok(()));
+    }
+    // Boxed, so that an acquisition that is only queued needs little memory.
+    Box::pin(run_admitted(counted, hold, caller, permit)).await;
+}
+
+/// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
+fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
+    let store = engine.store();
+    let is_exempt = !plan.may_share
+        || store.direct().is_some()
+        || engine.has_bug(SeededBug::UnboundedPendingClaims);
+    let admission = &engine.admission;
+    (!is_exempt).then(|| admission.enqueue(plan, store.namespace(), engine.clock()))
+}
+
+/// Checks that the client may have another claim. In a pod, also takes a claim name that no other process has.
+fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<NameLock>, String> {
+    if engine.claim_count() >= CLAIMS_MAX {
+        return Err(format!("this client already has {CLAIMS_MAX} claims"));
+    }
+    let Some(pod) = plan.pod.as_ref().filter(|_| plan.id.is_none()) else {
+        return Ok(None);
+    };
+    let name_lock = engine.claim_names.numbered(&pod.claim_name(&plan.spec));
+    let name_lock = name_lock.ok_or_else(|| {
+        format!("this container already has {NUMBERS_MAX} claims for the same request")
+    })?;
+    hold.set_name(name_lock.as_str());
+    Ok(Some(name_lock))
+}
+
+/// Creates the claim of an admitted acquisition, and follows it to its end.
+async fn run_admitted(
+    counted: Counted,
+    hold: Arc<Hold>,
+    mut caller: Caller,
+    permit: Option<Permit>,
+) {
+    let engine = Arc::clone(counted.engine());
+    let plan = Arc::clone(caller.plan());
+    let name_lock = match reserve_name(&engine, &hold, &plan) {
+        Ok(name_lock) => name_lock,
+        Err(cause) => {
+            let message = format!("{}: {cause}; start fewer tasks at a time", plan.shown);
+            caller.fail(AcquireError::Unavailable(message));
+            return hold.end(Ok(()));
+        }
+    };
     let ready = async {
         let registered = counted.register(hold.name(), &hold, Some(&plan)).await;
         while name_lock.as_ref().is_some_and(NameLock::is_guarded) {
@@ -82,7 +133,7 @@ async fn acquire(
     let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
     let life = Life::new(terms, limits.collect());
     let task = Task::new(life, caller, hold, registration, counted, name_lock);
-    task.run().await;
+    task.with_permit(permit).run().await;
 }
 
 /// Continues an acquisition that a store in the same process did not grant immediately.

@@ -206,8 +206,12 @@ impl Slots {
 impl Drop for Slots {
     fn drop(&mut self) {
         if let Some(held) = &self.held {
-            held.engine.record.add_released(&held.hold);
-            held.hold.intend(Intent::Release);
+            let (engine, hold) = (&held.engine, &held.hold);
+            if engine.record.is_enabled() && hold.holds_alone() {
+                // The process may exit before the release is sent.
+                engine.record.add(&hold.uid(), hold.name());
+            }
+            hold.intend(Intent::Release);
         }
     }
 }

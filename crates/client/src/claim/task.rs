@@ -1,7 +1,7 @@
 //! The task of one claim: it carries out the actions of the state machine, and decides nothing. Tested with the whole SDK.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Once};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -12,8 +12,8 @@ use super::caller::{Caller, GaveUp};
 use super::life::{Life, takes};
 use super::messages::{Act, Answer, Call, End, Event, Moment};
 use super::{orphans, requests};
-use crate::data::{AcquireError, Loss, ReleaseError, Token, random, sleep};
-use crate::engine::{ClaimNews, Counted, Engine, NameLock, Registration};
+use crate::data::{AcquireError, Loss, ReleaseError, Token, sleep};
+use crate::engine::{ClaimNews, Counted, Engine, NameLock, Permit, Registration};
 use crate::hold::{EventKind, Grant, Hold, Intent};
 use crate::store::{ClaimVersion, StoreError};
 
@@ -30,6 +30,8 @@ pub(super) struct Task {
     /// Locks the claim's name in its pod, until the claim is released or this task ends.
     name_lock: Option<NameLock>,
     registration: Option<Registration>,
+    /// Held for as long as the claim is pending, unless it is exempt from admission control.
+    permit: Option<Permit>,
     _counted: Counted,
 }
 
@@ -37,7 +39,7 @@ pub(super) struct Task {
 pub(super) fn moment(engine: &Engine) -> Moment {
     Moment {
         now: engine.now(),
-        roll: random::roll(),
+        roll: fastrand::f64(),
         watched: engine.watch_works.load(Ordering::Relaxed),
     }
 }
@@ -59,12 +61,50 @@ impl Task {
             news: registration.news.clone(),
             name_lock,
             registration: Some(registration),
+            permit: None,
             _counted: counted,
         }
     }
 
+    /// Sets the permit under which the claim is created.
+    pub(super) fn with_permit(self, permit: Option<Permit>) -> Self {
+        Self { permit, ..self }
+    }
+
     /// Follows the claim to its end.
     pub(super) async fn run(mut self) {
+        loop {
+            let (end, was_preempted) = self.follow().await;
+            if !was_preempted || !self.caller.is_waiting() {
+                return self.end(end);
+            }
+            if end != End::Released(Ok(())) {
+                let request = &self.caller.plan().shown;
+                let message = format!("{request}: failed to withdraw its claim; retry the request");
+                self.caller.fail(AcquireError::Unavailable(message));
+                return self.end(end);
+            }
+            if !self.requeue().await {
+                return self.hold.end(Ok(()));
+            }
+        }
+    }
+
+    /// Waits for a new permit after the claim was withdrawn. Returns false if the caller gives up first.
+    async fn requeue(&mut self) -> bool {
+        self.engine.note_done(&self.hold.uid());
+        self.hold.set_uid("");
+        self.life = self.life.restart();
+        let Some(permit) = &self.permit else {
+            return true;
+        };
+        permit.requeue();
+        self.caller.wait_for(permit.admitted()).await
+    }
+
+    /// Drives the state machine until it ends. Also returns whether the claim was withdrawn because of a preemption.
+    async fn follow(&mut self) -> (End, bool) {
+        let mut was_preempted = false;
         let mut under_way: Option<UnderWay> = None;
         let mut event = Event::Time;
         loop {
@@ -76,11 +116,12 @@ impl Task {
             for act in acts {
                 match act {
                     Act::Send(request) => under_way = Some(self.send(request)),
-                    Act::End(end) => return self.end(end),
+                    Act::End(end) => return (end, was_preempted),
                     act => self.perform(act),
                 }
             }
             let listens = self.life.listens();
+            let preemptible = self.permit.as_ref().filter(|_| self.life.is_pending());
             event = tokio::select! {
                 biased;
                 why = self.caller.gives_up() => match why {
@@ -92,6 +133,10 @@ impl Task {
                     ClaimNews::Version(version) => Event::Seen(version),
                     ClaimNews::Look => Event::Missed,
                 },
+                () = preempted(preemptible) => {
+                    was_preempted = true;
+                    Event::GaveUp
+                }
                 () = sleep(wakes_in) => Event::Time,
             };
         }
@@ -99,7 +144,14 @@ impl Task {
 
     fn perform(&mut self, act: Act) {
         match act {
-            Act::Claimed(claim) => self.hold.set_uid(&claim.uid),
+            Act::Claimed(claim) => {
+                self.hold.set_uid(&claim.uid);
+                // A claim that can be taken over keeps its queue position for the next process.
+                let plan = self.caller.plan();
+                if plan.id.is_none() && !plan.spec.takeover {
+                    self.engine.record.add(&claim.uid, &claim.name);
+                }
+            }
             Act::HandOver(claim) => self.hand_over(&claim),
             Act::Fail(error) => self.caller.fail(error),
             Act::TimedOut => self.caller.timed_out(),
@@ -118,6 +170,8 @@ impl Task {
 
     /// Tells the caller that the claim is granted.
     fn hand_over(&mut self, claim: &ClaimVersion) {
+        self.permit = None;
+        warn_if_lease_is_lowered(claim);
         let uses = claim.status.uses.and_then(|uses| u32::try_from(uses).ok());
         let tokens = tokens(claim);
         debug!(target: "sluice::client", claim = claim.name, ?tokens, "granted");
@@ -129,11 +183,14 @@ impl Task {
             uses: uses.unwrap_or(1),
             copies: claim.spec.copies_in(&claim.status),
             comes_back: claim.status.comes_back,
+            notified_at: None,
         };
         self.hold.grant(|it| *it = grant);
         let takes = takes(claim);
         // A claim that is kept for reuse has an event for each use instead.
         if !self.hold.is_kept() {
+            // The claim is in use from now on.
+            self.engine.record.remove(&claim.uid);
             let waited = self.caller.waited();
             let event = self.emit(EventKind::Acquired { waited });
             // Slots taken from a rate limit have no `Released` event.
@@ -256,6 +313,25 @@ impl Task {
     }
 }
 
+/// Warns, once per process, that a limit allows only a shorter lease than the claim requested.
+fn warn_if_lease_is_lowered(claim: &ClaimVersion) {
+    static WARNED: Once = Once::new();
+    let (requested, granted) = (
+        claim.spec.lease_duration_seconds,
+        claim.status.lease_duration_seconds,
+    );
+    if let Some((requested, granted)) = requested.zip(granted).filter(|(it, granted)| granted < it)
+    {
+        WARNED.call_once(|| {
+            warn!(
+                target: "sluice::client", claim = claim.name,
+                "the lease is lowered from {requested} s to {granted} s, the maximum that its limit or lock allows \
+                 (spec.leaseDurationSeconds)"
+            );
+        });
+    }
+}
+
 /// The fencing tokens of the present holder. A claim that can be taken over has several, and each holder uses those of the renewal
 /// with which it began. So they are higher than the tokens of the holder before it.
 fn tokens(claim: &ClaimVersion) -> Vec<Token> {
@@ -280,6 +356,14 @@ async fn answered(under_way: &mut Option<UnderWay>) -> Result<Answer, StoreError
     };
     *under_way = None;
     answer
+}
+
+/// Waits until the permit is preempted. Does not return if there is none.
+async fn preempted(permit: Option<&Permit>) {
+    match permit {
+        Some(permit) => permit.preempted().await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Waits for the next message of the watch.

@@ -7,6 +7,7 @@
 //! | `limit_status`, `obstacles` | the state of a limit, and why a request is not granted |
 //! | `error`, `connect_error`, `access_error` | what a message says |
 //! | `clock`, `backoff`, `random` | time, pauses between tries, names that no other process has |
+//! | `seeded_bug` | deliberate bugs for `tests/workloads` |
 
 #[cfg(feature = "cluster")]
 mod access_error;
@@ -22,6 +23,7 @@ mod obstacles;
 mod plan;
 mod pod;
 pub mod random;
+mod seeded_bug;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -40,6 +42,7 @@ pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
 pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};
 pub use pod::{Pod, PodUnknown};
+pub use seeded_bug::SeededBug;
 
 /// Locks the mutex, even if a thread panicked while it held the lock.
 pub(crate) fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

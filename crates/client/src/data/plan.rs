@@ -19,7 +19,7 @@ use sluice_api::status::LockMode;
 mod checks;
 
 pub(crate) use checks::whole_seconds;
-use checks::{bad_key, check_id, invalid, seconds_within};
+use checks::{bad_key, check_id, invalid, seconds_within, warn_if_rounded};
 
 /// What the caller has set, unchecked.
 #[derive(Clone, Debug, Default)]
@@ -57,7 +57,7 @@ pub(crate) struct Plan {
     pub(crate) shown: String,
     /// Keys of limits that are created first if they do not exist, and their spec.
     pub(crate) template: Option<(Vec<String>, Box<ConcurrencyLimitSpec>)>,
-    /// Its claim may serve other acquisitions of its kind.
+    /// Its claim may serve other acquisitions of its kind, and is subject to admission control.
     pub(crate) may_share: bool,
     /// Acquisitions with the same text may use the same claim, one after the other. `None` if the request needs a claim
     /// of its own, and before [`Plan::name_pool`].
@@ -94,6 +94,8 @@ impl Draft {
         let leases = MIN_LEASE_DURATION_SECONDS..=MAX_SECONDS;
         let lease = seconds_within("lease", self.lease, leases)?;
         let hold_max = seconds_within("max_hold", self.hold_max, 1..=MAX_CLAIM_SECONDS)?;
+        warn_if_rounded("lease", self.lease);
+        warn_if_rounded("max_hold", self.hold_max);
         let only_latest = self.only_latest.as_deref().map(|name| {
             parse_only_latest(name).map_err(|why| invalid(format!("only_latest: {why}")))
         });
@@ -120,8 +122,7 @@ impl Draft {
             takeover: self.kind == ClaimKind::Concurrency && (self.id.is_some() || pod.is_some()),
             ..SlotClaimSpec::default()
         };
-        let may_share = (self.kind == ClaimKind::Concurrency || spec.slots.len() == 1)
-            && self.id.is_none()
+        let may_share = self.id.is_none()
             && self.hold_max.is_none()
             && spec.only_latest.is_none()
             && !self.own_claim;
@@ -206,13 +207,8 @@ pub(crate) fn lease_or_default(seconds: Option<i32>) -> Duration {
 impl Plan {
     /// Names its pool, if its claim may serve others. A store in the same process keeps no claims, and needs no names.
     pub(crate) fn name_pool(&mut self) {
-        let takes = self.spec.kind == ClaimKind::RateLimit;
-        // Takes of any size come from the same part of a rate.
-        let wanted = || match takes {
-            true => self.wanted().into_iter().map(|it| it.key).collect(),
-            false => self.shown.clone(),
-        };
-        self.pool = self.may_share.then(|| pool(&wanted(), &self.spec));
+        let is_pooled = self.may_share && self.spec.kind == ClaimKind::Concurrency;
+        self.pool = is_pooled.then(|| pool(self));
     }
 
     /// The same plan, for a claim that serves one acquisition after the other. It has no timeout, because each
@@ -225,6 +221,18 @@ impl Plan {
         plan.spec.timeout_seconds = None;
         plan.timeout = None;
         plan
+    }
+
+    /// Returns false for a request that only tries once.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.timeout != Some(Duration::ZERO)
+    }
+
+    /// Returns the same plan for a claim that the controller times out unless it can grant it immediately.
+    pub(crate) fn tried_once(mut self) -> Self {
+        self.spec.timeout_seconds = Some(0);
+        self.timeout = Some(Duration::ZERO);
+        self
     }
 
     /// The same plan, for this many acquisitions at once. With locks, it is for one only.
@@ -258,20 +266,24 @@ impl Plan {
         wanted
     }
 
-    /// For a request that takes from the rate of one limit: its pool, and how many slots.
-    pub(crate) fn take(&self) -> Option<(&str, u32)> {
-        let slots = self.spec.slots.first()?.slots;
-        let pool = self.pool.as_deref();
-        let pool = pool.filter(|_| self.spec.kind == ClaimKind::RateLimit)?;
-        Some((pool, u32::try_from(slots).ok()?))
+    /// Returns the slots to take from each rate limit, if parts of the rates may serve the request.
+    pub(crate) fn takes(&self) -> Option<Vec<(String, u32)>> {
+        let slots = self.spec.slots.iter().map(|it| it.slots.unsigned_abs());
+        let limits = || self.wanted().into_iter().map(|it| it.key);
+        let is_take = self.may_share && self.spec.kind == ClaimKind::RateLimit;
+        is_take.then(|| limits().zip(slots).collect())
     }
 
-    /// The same plan, for a part of that rate with this many slots.
-    pub(crate) fn part(&self, slots: u32) -> Self {
+    /// Returns the plan for a part of the rate of the limit with this index.
+    pub(crate) fn part(&self, index: usize, slots: u32) -> Self {
         let mut plan = self.reusable();
-        if let Some(entry) = plan.spec.slots.first_mut() {
-            entry.slots = i32::try_from(slots).unwrap_or(i32::MAX);
-        }
+        let entry = self.spec.slots.get(index).map(|entry| ClaimSlots {
+            slots: i32::try_from(slots).unwrap_or(i32::MAX),
+            ..entry.clone()
+        });
+        plan.spec.slots = entry.into_iter().collect();
+        // A part is requested only for a limit that was just read.
+        plan.template = None;
         plan.shown = shown(&plan.spec.slots, &[]);
         plan
     }
@@ -352,7 +364,7 @@ fn lock_text(entry: &ClaimLock) -> String {
 }
 
 /// Everything that a reusable claim asks for except its timeout, as one text.
-fn pool(shown: &str, spec: &SlotClaimSpec) -> String {
+fn pool(plan: &Plan) -> String {
     let SlotClaimSpec {
         holder,
         priority,
@@ -360,9 +372,10 @@ fn pool(shown: &str, spec: &SlotClaimSpec) -> String {
         if_missing,
         pod_ref,
         ..
-    } = spec;
+    } = &*plan.spec;
     let pod = pod_ref.as_ref().map(|pod| &pod.uid);
-    format!("{shown}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}")
+    let (shown, creates) = (&plan.shown, plan.template.is_some());
+    format!("{shown}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
 }
 
 /// What is asked for, as in `gpu=2, lock deploy`.

@@ -78,7 +78,7 @@ fn two_requests_can_be_the_same_with_different_holders() {
 
 #[test]
 fn takes_of_any_size_are_of_one_pool() {
-    let pool = |kind: ClaimKind, limit: &str, slots: u32| {
+    let plan = |kind: ClaimKind, limit: &str, slots: u32| {
         let draft = Draft {
             kind,
             slots: vec![(limit.to_owned(), slots)],
@@ -86,11 +86,11 @@ fn takes_of_any_size_are_of_one_pool() {
         };
         let mut plan = draft.plan().unwrap().unwrap();
         plan.name_pool();
-        plan.pool.unwrap()
+        plan
     };
-    let take = |limit, slots| pool(ClaimKind::RateLimit, limit, slots);
-    assert_eq!(take("llm", 700), take("llm", 1_843));
+    let take = |limit, slots| plan(ClaimKind::RateLimit, limit, slots).takes().unwrap();
+    assert_eq!(take("llm", 700)[0].0, take("llm", 1_843)[0].0);
     assert_ne!(take("llm", 700), take("api", 700));
-    let hold = |slots| pool(ClaimKind::Concurrency, "llm", slots);
+    let hold = |slots| plan(ClaimKind::Concurrency, "llm", slots).pool.unwrap();
     assert_ne!(hold(1), hold(2));
 }

@@ -22,11 +22,6 @@ pub fn bits() -> u128 {
     u128::from_ne_bytes(bytes)
 }
 
-/// A random number from 0 to 1.
-pub(crate) fn roll() -> f64 {
-    (bits() >> 96) as f64 / f64::from(u32::MAX)
-}
-
 /// A unique name, with a hundred random bits.
 pub(crate) fn name(prefix: &str) -> String {
     format!("{prefix}{}", letters(bits(), NAME_LETTERS))

@@ -3,7 +3,9 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::{Engine, name_lock};
 use crate::data::{Belief, Loss};
@@ -106,7 +108,7 @@ async fn drained(
                 break;
             }
         }
-        let ended = tokio::time::timeout_at(deadline.into(), changed.changed());
+        let ended = tokio::time::timeout_at(deadline, changed.changed());
         if ended.await.is_err() {
             break;
         }

@@ -44,8 +44,15 @@ impl Engine {
     /// The channels to all tasks that follow a claim.
     pub(crate) fn followers(&self) -> Vec<Arc<watch::Sender<Option<ClaimNews>>>> {
         let inner = self.inner();
-        let named = inner.names.values();
-        named.map(|it| Arc::clone(&it.news)).collect()
+        let mut named: Vec<&Named> = inner.names.values().collect();
+        // A fixed order lets a simulation replay.
+        named.sort_by_key(|it| it.task);
+        named.iter().map(|it| Arc::clone(&it.news)).collect()
+    }
+
+    /// Returns the number of claims that tasks are following.
+    pub(crate) fn claim_count(&self) -> usize {
+        self.inner().names.len()
     }
 
     /// Whether an acquisition waits for its grant.

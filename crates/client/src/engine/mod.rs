@@ -10,9 +10,12 @@
 //! | `known`, `news` | what is remembered of claims, names and limits; the newest report about a claim |
 //! | `name_lock`, `place` | which process of a pod has a claim's name; where a process runs |
 //! | `record` | claims that this process has but does not use, for the case that it is killed |
+//! | `admission` | bounds the number of pending claims on each limit |
+//! | `single_flight` | lets concurrent callers share one read |
 //! | `closing` | closes a client |
 //! | `process` | refuses a client in a forked child |
 
+mod admission;
 mod closing;
 mod known;
 pub(crate) mod name_lock;
@@ -21,6 +24,7 @@ pub(crate) mod place;
 mod process;
 pub(crate) mod record;
 mod registry;
+mod single_flight;
 mod thread;
 
 use std::collections::{HashMap, HashSet};
@@ -33,10 +37,12 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-use crate::data::{AcquireError, Clock, Stamp, locked};
+use crate::data::{AcquireError, Clock, LimitStatus, Obstacles, SeededBug, Stamp, Wanted, locked};
 use crate::hold::{Events, Hold, Listener};
 use crate::store::Store;
 
+use admission::Admission;
+pub(crate) use admission::Permit;
 pub use closing::DrainReport;
 pub use name_lock::LockedName;
 pub(crate) use name_lock::{NUMBERS_MAX, NameLock, Names};
@@ -45,18 +51,23 @@ pub(crate) use news::ClaimNews;
 use record::Record;
 use registry::Named;
 pub(crate) use registry::{Counted, Registration};
+use single_flight::SingleFlight;
 pub(crate) use thread::{Thread, does_io};
 
-/// Most acquisitions that one client has at the same time.
-const CLAIMS_MAX: usize = 10_000;
+/// The maximum number of concurrent acquisitions of one client. Most of them wait in the process, without a claim.
+const ACQUISITIONS_MAX: usize = 1_000_000;
 /// Most ended claims that are remembered, so that a late message of the watch does not start a search for them.
 const REMEMBERED_MAX: usize = 16_384;
+
+/// Why an acquisition is waiting, as a message and as values; or why the API server could not be reached.
+pub(crate) type Diagnosis = Result<(String, Obstacles), String>;
 
 /// What an engine needs to start.
 pub(crate) struct Settings {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) listener: Option<Listener>,
+    pub(crate) seeded_bug: Option<SeededBug>,
 }
 
 /// What is shared by all tasks and guards of a client.
@@ -75,6 +86,13 @@ pub(crate) struct Engine {
     /// Number in the name of the next claim in a store of this process.
     last_direct: AtomicU64,
     inner: Mutex<Inner>,
+    seeded_bug: Option<SeededBug>,
+    /// Bounds the pending claims on each limit.
+    pub(crate) admission: Admission,
+    /// The diagnoses in flight, by request, seconds waited, and whether the API server is probed.
+    pub(crate) diagnoses: SingleFlight<(Vec<Wanted>, u64, bool), Diagnosis>,
+    /// The reads of rate limits in flight.
+    limit_reads: SingleFlight<String, LimitStatus>,
     /// Locks on claim names, so that no two processes of a pod use the same one.
     pub(crate) claim_names: Names,
     /// The search for claims that a former process of this container left behind has begun. It runs once.
@@ -126,6 +144,10 @@ impl Engine {
                 unanswered: BoundedSet::new(REMEMBERED_MAX),
                 ..Inner::default()
             }),
+            seeded_bug: settings.seeded_bug,
+            admission: Admission::default(),
+            diagnoses: SingleFlight::default(),
+            limit_reads: SingleFlight::default(),
             claim_names: Names::default(),
             looked_for_left_behind: AtomicBool::new(false),
             changed: watch::Sender::new(0),
@@ -136,6 +158,11 @@ impl Engine {
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
         locked(&self.inner)
+    }
+
+    /// Returns whether a test has switched this bug on.
+    pub(crate) fn has_bug(&self, bug: SeededBug) -> bool {
+        cfg!(feature = "testing") && self.seeded_bug == Some(bug)
     }
 
     /// Fails in a forked child, which has none of the client's threads.
@@ -207,6 +234,25 @@ impl Engine {
             .ok()
     }
 
+    /// Reads a limit. Concurrent callers share one read. The result is empty if there is no response `within`.
+    pub(crate) async fn read_limit(self: &Arc<Self>, key: &str, within: Duration) -> LimitStatus {
+        let read = || {
+            let (engine, key) = (Arc::clone(self), key.to_owned());
+            async move {
+                let read = engine.ask(move |store| async move {
+                    let wanted = [Wanted { lock: false, key }];
+                    let read = tokio::time::timeout(within, store.limit_statuses(&wanted));
+                    read.await.ok()?.pop()
+                });
+                read.await.flatten().unwrap_or_default()
+            }
+        };
+        match self.limit_reads.join(key.to_owned(), read()) {
+            Some(shared) => shared.await,
+            None => read().await,
+        }
+    }
+
     /// Waits with the timer of the I/O thread, so the caller needs no runtime.
     pub(crate) async fn pause(&self, time: Duration) {
         // A panic or the end of the thread ends the pause.
@@ -230,9 +276,9 @@ impl Engine {
         if self.is_closed() {
             return Err(AcquireError::Closed);
         }
-        if inner.tasks.len() >= CLAIMS_MAX {
+        if inner.tasks.len() >= ACQUISITIONS_MAX {
             return Err(AcquireError::Unavailable(format!(
-                "this client has {CLAIMS_MAX} acquisitions already"
+                "this client already has {ACQUISITIONS_MAX} acquisitions; start fewer tasks at a time"
             )));
         }
         inner.tasks.insert(task, Arc::clone(hold));

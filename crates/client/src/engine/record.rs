@@ -1,32 +1,33 @@
-//! A file that says which claims this process has but does not use, for the case that it ends without giving them back. It keeps them
-//! for its next acquisition, or is just releasing them.
+//! The idle-claims file: lists the claims that this process has but is not using, so that another process on this host
+//! can release them if this one is killed.
 //!
-//! The process locks the file for as long as it lives, and the kernel unlocks it when the process has ended, in whatever way. A process
-//! that is only stopped keeps its lock. So a file without a lock proves that its claims are not used: `ended` releases them. The file
-//! is in memory where the system has a place for that, and is readable for its user alone. If it cannot be written, the claims end with
-//! their leases.
+//! The process holds a lock on the file, which the kernel drops when it exits. A stopped process keeps the lock. So an
+//! unlocked file proves that its idle claims are unused, and `claim/ended.rs` releases them. The file is on a memory
+//! file system where there is one, and only its owner can read it. If it cannot be written, the claims expire instead.
 //!
-//! A program may have started others that work on after its end. So a claim is in the file only after it was unused, and no longer when
-//! a use of it lasts for a while: then the lease decides, as for all slots that a process holds when it is killed. Tested below.
+//! A killed process may leave children that are still working, so a claim is marked as in use *before* its guard is
+//! returned. Each claim has a fixed-size line, `UID NAME`. Overwriting the first byte with `#` marks it, in one system
+//! call. A reader that does not know the mark sees a UID that matches no claim.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
 use sha2::{Digest as _, Sha256};
 
-use crate::data::{Stamp, locked, random};
-use crate::hold::Hold;
+use crate::data::{locked, random};
 
-/// Most claims in a file. Further ones end with their leases.
-const CLAIMS_MAX: usize = 256;
-/// Most bytes that are read of a file: the names and UIDs of that many claims.
-const BYTES_MAX: u64 = 256 * 1_024;
-/// A claim that one acquisition uses for longer than this is not in the file.
-const LONG_USE: Duration = Duration::from_secs(1);
+/// The maximum number of claims in a file. Further ones expire with their leases.
+const CLAIMS_MAX: u64 = 512;
+/// The size of a line, which is padded with newlines. It fits a UID and the longest name.
+const LINE_BYTES: usize = 512;
+/// The maximum size of a file.
+const BYTES_MAX: u64 = CLAIMS_MAX * LINE_BYTES as u64;
+/// Marks a line whose claim must not be released.
+const NOT_IDLE: &str = "#";
 /// Letters that stand for a server and a namespace in the name of a file.
 const PLACE_LETTERS: usize = 12;
 
@@ -37,15 +38,25 @@ pub(crate) struct Record {
     path: Option<PathBuf>,
     /// A forked child has a copy of this value, but the claims are its parent's.
     process: u32,
+    is_abandoned: AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The locked file.
+    /// The locked file. It exists only while it has claims, because processes often exit without dropping their client.
     file: Option<File>,
     /// The claims by UID.
-    claims: BTreeMap<String, Weak<Hold>>,
+    claims: BTreeMap<String, Line>,
+    /// The offsets of lines that can be reused.
+    free: Vec<u64>,
+}
+
+#[derive(Debug)]
+struct Line {
+    offset: u64,
+    /// The number of acquisitions that are using the claim.
+    users: u32,
 }
 
 /// What a process that has ended kept.
@@ -65,102 +76,128 @@ impl Record {
         Self {
             path,
             process: std::process::id(),
+            is_abandoned: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
 
-    fn own_path(&self) -> Option<&PathBuf> {
-        let path = self.path.as_ref()?;
-        (self.process == std::process::id()).then_some(path)
+    /// Returns whether other processes can reach the session's claims.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.path.is_some()
     }
 
-    /// A claim was given back by an acquisition. If no other one uses it, it may be released when this process ends.
-    pub(crate) fn add(&self, hold: &Arc<Hold>) {
-        // First, because most uses of a kept claim end here.
-        if hold.is_recorded() {
+    /// Returns the file's path and state, unless this process must not write it.
+    fn open(&self) -> Option<(&Path, MutexGuard<'_, State>)> {
+        let path = self.path.as_deref()?;
+        let is_own =
+            self.process == std::process::id() && !self.is_abandoned.load(Ordering::Acquire);
+        is_own.then(|| (path, locked(&self.state)))
+    }
+
+    /// Adds a claim that no acquisition is using.
+    pub(crate) fn add(&self, uid: &str, name: &str) {
+        let Some((path, mut state)) = self.open() else {
+            return;
+        };
+        let line = format!("{:\n<LINE_BYTES$}", format!("{uid} {name}\n"));
+        let count = state.claims.len() as u64;
+        if state.claims.contains_key(uid) || count >= CLAIMS_MAX || line.len() > LINE_BYTES {
             return;
         }
-        let Some(path) = self.own_path() else { return };
-        if hold.is_in_use() {
-            return;
+        if state.file.is_none() {
+            state.file = create(path).ok();
         }
-        let mut state = locked(&self.state);
-        if state.claims.len() < CLAIMS_MAX && !hold.set_recorded(true) {
-            state.claims.insert(hold.uid(), Arc::downgrade(hold));
-            state.write(path);
-        }
+        let offset = state.free.pop().unwrap_or(count * LINE_BYTES as u64);
+        state
+            .claims
+            .insert(uid.to_owned(), Line { offset, users: 0 });
+        state.write(path, &line, offset);
     }
 
-    /// A guard ends, and its claim is about to be released. The process may end before that is sent.
-    pub(crate) fn add_released(&self, hold: &Arc<Hold>) {
-        if self.path.is_some() && hold.holds_alone() {
-            self.add(hold);
-        }
-    }
-
-    /// Whether no claim is in the file.
-    pub(crate) fn is_empty(&self) -> bool {
-        locked(&self.state).claims.is_empty()
-    }
-
-    /// Takes out the claims that are used for long.
-    pub(crate) fn look(&self, now: Stamp) {
-        let holds: Vec<_> = locked(&self.state).claims.values().cloned().collect();
-        for hold in holds.iter().filter_map(Weak::upgrade) {
-            if hold.longest_use(now) >= LONG_USE {
-                self.remove(&hold.uid());
-                hold.set_recorded(false);
+    /// Marks a claim as in use by one more acquisition.
+    pub(crate) fn begin_use(&self, uid: &str) {
+        if let Some((path, mut state)) = self.open()
+            && let Some(line) = state.claims.get_mut(uid)
+        {
+            line.users += 1;
+            if let Line { users: 1, offset } = *line {
+                state.write(path, NOT_IDLE, offset);
             }
         }
     }
 
-    /// The claim was released, or is not unused any more.
+    /// Undoes one [`Record::begin_use`]. The claim is idle again after the last one.
+    pub(crate) fn end_use(&self, uid: &str) {
+        if let Some((path, mut state)) = self.open()
+            && let Some(line) = state.claims.get_mut(uid)
+        {
+            line.users = line.users.saturating_sub(1);
+            if let Line { users: 0, offset } = *line {
+                state.write(path, uid, offset);
+            }
+        }
+    }
+
+    /// Removes a claim that was released, or that other processes must not release.
     pub(crate) fn remove(&self, uid: &str) {
-        let Some(path) = self.own_path() else { return };
-        let mut state = locked(&self.state);
-        if state.claims.remove(uid).is_some() {
-            state.write(path);
+        if let Some((path, mut state)) = self.open()
+            && let Some(line) = state.claims.remove(uid)
+        {
+            state.free.push(line.offset);
+            state.write(path, NOT_IDLE, line.offset);
+            if state.claims.is_empty() {
+                state.delete(path);
+            }
+        }
+    }
+
+    /// Closes the file without changing it. A forked child calls this, or its copy of the descriptor would keep the
+    /// file locked after the parent's death.
+    pub(crate) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Release);
+        // The thread that held the mutex during the fork does not exist in the child.
+        if let Ok(mut state) = self.state.try_lock() {
+            state.file = None;
         }
     }
 }
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let has_file = locked(&self.state).file.is_some();
-        if let Some(path) = self.own_path().filter(|_| has_file) {
-            let _ = fs::remove_file(path);
+        if let Some((path, mut state)) = self.open() {
+            state.delete(path);
         }
     }
 }
 
 impl State {
-    fn write(&mut self, path: &Path) {
-        if self.claims.is_empty() {
-            // Programs often end without dropping their client, and would leave the file behind.
-            if self.file.take().is_some() {
-                let _ = fs::remove_file(path);
-            }
-            return;
-        }
-        if self.file.is_none() {
-            self.file = create(path).ok();
-        }
-        let lines = self.claims.iter().filter_map(|(uid, hold)| {
-            let hold = hold.upgrade()?;
-            Some(format!("{uid} {}\n", hold.name()))
-        });
-        let text: String = lines.collect();
-        if let Some(file) = &mut self.file {
-            // If this ends in the middle, the last line has no end and is ignored.
-            let written = file
-                .set_len(0)
-                .and_then(|()| file.rewind())
-                .and_then(|()| file.write_all(text.as_bytes()));
-            if written.is_err() {
-                let _ = file.set_len(0);
-            }
+    /// Deletes the file if the write fails, because it might list a claim as idle that is in use.
+    fn write(&mut self, path: &Path, text: &str, offset: u64) {
+        let written = self.file.as_ref().map(|file| write_at(file, text, offset));
+        if !matches!(written, Some(Ok(()))) {
+            self.delete(path);
         }
     }
+
+    fn delete(&mut self, path: &Path) {
+        // The file stays locked until it is gone.
+        if let Some(file) = std::mem::take(self).file
+            && fs::remove_file(path).is_err()
+        {
+            let _ = file.set_len(0);
+        }
+    }
+}
+
+#[cfg(unix)]
+fn write_at(file: &File, text: &str, offset: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::write_all_at(file, text.as_bytes(), offset)
+}
+
+#[cfg(not(unix))]
+fn write_at(mut file: &File, text: &str, offset: u64) -> io::Result<()> {
+    io::Seek::seek(&mut file, io::SeekFrom::Start(offset))?;
+    io::Write::write_all(&mut file, text.as_bytes())
 }
 
 /// Creates a file that is locked from the moment when others can find it.
@@ -203,7 +240,8 @@ fn read(path: PathBuf, session: &str) -> Option<Ended> {
         .read_to_string(&mut text)
         .ok()?;
     let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-    let claims = whole.lines().filter_map(|line| line.split_once(' '));
+    let idle = whole.lines().filter(|line| !line.starts_with(NOT_IDLE));
+    let claims = idle.filter_map(|line| line.split_once(' '));
     let claims = claims.map(|(uid, name)| (uid.to_owned(), name.to_owned()));
     Some(Ended {
         session: session.to_owned(),
@@ -252,16 +290,9 @@ fn prefix(address: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     use super::*;
-
-    fn claim(uid: &str) -> Arc<Hold> {
-        let name = format!("claim-{uid}").as_str().into();
-        let hold = Hold::new(Arc::new(crate::SystemClock::default()), name);
-        hold.set_uid(uid);
-        Arc::new(hold)
-    }
 
     fn all(address: &str) -> Vec<(String, Vec<(String, String)>)> {
         let ended = ended(address).into_iter();
@@ -270,26 +301,53 @@ mod tests {
             .collect()
     }
 
+    /// Returns what a reader finds after the process was killed.
+    fn after_kill(record: &Record, address: &str) -> Vec<(String, Vec<(String, String)>)> {
+        record.abandon();
+        let deadline = Instant::now() + Duration::from_secs(10);
+        loop {
+            // A program that another test starts has a copy of the file for a moment.
+            let shown = all(address);
+            if !shown.is_empty() || Instant::now() > deadline {
+                return shown;
+            }
+        }
+    }
+
+    #[test]
+    fn a_claim_is_idle_only_while_no_acquisition_uses_it() {
+        let address = random::name("https://test/");
+        let record = Record::new(Some(&address), "s");
+        for uid in ["removed", "used", "shared", "returned"] {
+            record.add(uid, "claim");
+            record.begin_use(uid);
+        }
+        record.begin_use("shared");
+        for uid in ["removed", "shared", "returned"] {
+            record.end_use(uid);
+        }
+        record.remove("removed");
+        record.add("new", "c");
+        let idle = [("new", "c"), ("returned", "claim")];
+        let idle = idle.map(|(uid, name)| (uid.to_owned(), name.to_owned()));
+        let expected = [("s".to_owned(), idle.to_vec())];
+        assert_eq!(after_kill(&record, &address), expected);
+        record.end_use("used");
+        drop(record);
+        assert_eq!(all(&address), expected, "a forked child changes nothing");
+        ended(&address).into_iter().for_each(Ended::forget);
+    }
+
     #[test]
     fn claims_are_shown_only_after_the_end_of_their_process() {
         let address = random::name("https://test/");
         let record = Record::new(Some(&address), "s");
-        let claims = [claim("u1"), claim("u2")];
-        claims.iter().for_each(|claim| record.add(claim));
+        record.add("u1", "claim-u1");
+        record.add("u2", "claim-u2");
         record.remove("u1");
         assert_eq!(all(&address), [], "its process lives");
-        // What the kernel does at the end of a process: it closes the file, and nothing removes it.
-        locked(&record.state).file = None;
         let kept = vec![("u2".to_owned(), "claim-u2".to_owned())];
-        let deadline = Instant::now() + Duration::from_secs(10);
-        let shown = loop {
-            // A program that another test starts has a copy of the file for a moment.
-            let shown = all(&address);
-            if !shown.is_empty() || Instant::now() > deadline {
-                break shown;
-            }
-        };
-        assert_eq!(shown, [("s".to_owned(), kept)]);
+        assert_eq!(after_kill(&record, &address), [("s".to_owned(), kept)]);
         assert_eq!(all("https://other"), []);
         for left in ended(&address) {
             left.forget();
@@ -301,7 +359,7 @@ mod tests {
     fn an_orderly_end_leaves_no_file() {
         let address = random::name("https://test/");
         let record = Record::new(Some(&address), "s");
-        record.add(&claim("u1"));
+        record.add("u1", "claim-u1");
         drop(record);
         assert_eq!(all(&address), []);
     }

@@ -59,6 +59,14 @@ impl Thread {
         Ok(Self { handle, stop })
     }
 
+    /// Uses the current thread and its runtime instead of starting one.
+    #[cfg(feature = "testing")]
+    pub(crate) fn current(handle: Handle) -> Self {
+        note_io_thread();
+        let (stop, _) = oneshot::channel();
+        Self { handle, stop }
+    }
+
     /// Starts a thread. It ends when the returned value is dropped.
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()

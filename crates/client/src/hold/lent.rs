@@ -6,7 +6,6 @@
 
 use std::fmt;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use super::{EventKind, Events, Hold, Intent};
 use crate::data::{Loss, ReleaseError, Stamp, Token};
@@ -92,8 +91,7 @@ impl Hold {
     ) {
         let claim = lent.claim().cloned();
         if let Under::Claim { hold, place, .. } = &lent.under {
-            // Cannot fail: the name of this guard is set only here.
-            let _ = self.name.set(hold.name().into());
+            self.set_name(hold.name());
             hold.set_user(*place, Arc::downgrade(self));
         }
         let intent = {
@@ -121,15 +119,6 @@ impl Hold {
     pub(crate) fn is_in_use(&self) -> bool {
         let state = self.state();
         state.users.iter().any(|user| user.strong_count() > 0)
-    }
-
-    /// For a kept claim: for how long one acquisition uses it already.
-    pub(crate) fn longest_use(&self, now: Stamp) -> Duration {
-        let users = self.state().users.clone();
-        let users = users.iter().filter_map(Weak::upgrade);
-        let since = users.filter_map(|user| Some(user.state().lent.as_ref()?.since));
-        let longest = since.map(|since| now.at_most_since(since)).max();
-        longest.unwrap_or_default()
     }
 
     /// Sets the guard that uses this copy of the claim from now on.

@@ -18,7 +18,6 @@ mod lent;
 mod successor;
 mod tracker;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
@@ -88,6 +87,8 @@ pub(crate) struct Grant {
     pub(crate) comes_back: Option<Decay>,
     /// Limits and locks that were asked for and do not exist, if the request ignores that.
     pub(crate) missing: Vec<Wanted>,
+    /// When the I/O thread notified the caller; `None` if the caller did not have to wait.
+    pub(crate) notified_at: Option<Stamp>,
 }
 
 /// What is known of an acquisition.
@@ -124,8 +125,6 @@ pub(crate) struct Hold {
     is_own: bool,
     /// The claim is kept for reuse by several acquisitions.
     is_kept: bool,
-    /// The claim is released if this process ends.
-    is_recorded: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -133,6 +132,13 @@ impl Hold {
     pub(crate) fn new(clock: Arc<dyn Clock>, name: Arc<str>) -> Self {
         Self {
             name: name.into(),
+            ..Self::named_later(clock)
+        }
+    }
+
+    /// The state of an acquisition with a dedicated claim, whose name is set later by [`Hold::set_name`].
+    pub(crate) fn named_later(clock: Arc<dyn Clock>) -> Self {
+        Self {
             is_own: true,
             ..Self::unnamed(clock)
         }
@@ -145,7 +151,6 @@ impl Hold {
             name: OnceLock::new(),
             is_own: false,
             is_kept: false,
-            is_recorded: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
@@ -167,16 +172,6 @@ impl Hold {
     /// Whether the claim is kept for reuse.
     pub(crate) fn is_kept(&self) -> bool {
         self.is_kept
-    }
-
-    /// Whether the claim is released if this process ends.
-    pub(crate) fn is_recorded(&self) -> bool {
-        self.is_recorded.load(Ordering::Acquire)
-    }
-
-    /// Notes whether the claim is released if this process ends. Returns what was noted before.
-    pub(crate) fn set_recorded(&self, is: bool) -> bool {
-        self.is_recorded.swap(is, Ordering::AcqRel)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -258,6 +253,11 @@ impl Hold {
     /// Sets the UID of its claim.
     pub(crate) fn set_uid(&self, uid: &str) {
         uid.clone_into(&mut self.state().uid);
+    }
+
+    /// Sets the name of its claim. Only the first call has an effect.
+    pub(crate) fn set_name(&self, name: &str) {
+        self.name.get_or_init(|| name.into());
     }
 
     /// Name of its claim.

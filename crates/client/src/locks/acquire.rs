@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::pair::Pair;
 use super::{Guard, LockError, Locks};
 use crate::claim::Slots;
-use crate::data::{AcquireError, TryAcquireError, locked, sleep};
+use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};
 use crate::store::StoreError;
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 
@@ -93,7 +93,9 @@ impl Locks {
                 .collect::<String>(),
         );
         if let Some(hold) = hold {
-            request = request.max_hold(hold);
+            // `watched` enforces the exact time.
+            let seconds = whole_seconds(hold).unsigned_abs();
+            request = request.max_hold(Duration::from_secs(seconds.into()));
         }
         match timeout {
             None => request.no_timeout().acquire().await,

@@ -23,6 +23,7 @@ pub(crate) struct ReusedClaim {
 #[derive(Debug)]
 struct Shared {
     hold: Arc<Hold>,
+    uid: String,
     /// The guard of the claim, which is released when this is dropped.
     slots: Slots,
     /// How many acquisitions have used it.
@@ -36,6 +37,7 @@ impl ReusedClaim {
     pub(super) fn all_of(pool: &Arc<str>, hold: Arc<Hold>, slots: Slots) -> Vec<Self> {
         let copies = hold.grant(|it| it.copies).max(1);
         let claim = Arc::new(Shared {
+            uid: hold.uid(),
             hold,
             slots,
             used: AtomicU32::new(0),
@@ -57,6 +59,11 @@ impl ReusedClaim {
     /// The state of the claim's own guard.
     pub(super) fn hold(&self) -> &Arc<Hold> {
         &self.claim.hold
+    }
+
+    /// Returns the UID of the claim.
+    pub(super) fn uid(&self) -> &str {
+        &self.claim.uid
     }
 
     pub(super) fn place(&self) -> usize {

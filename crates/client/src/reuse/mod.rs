@@ -12,22 +12,26 @@
 //! | `copies` | the copies of one claim |
 //! | `waiting` | an acquisition that waits for a copy |
 //! | `parts` | parts of rate limits, and how much may be taken from them: no I/O |
+//! | `bucket`, `take_queue` | the token bucket of one part; the order of waiting takes: no I/O |
 //! | `rate` | takes slots from these parts |
-//! | `owed` | what was spent beyond what a request took: no I/O |
+//! | `owed`, `credit` | debts and refunds from `spent`: no I/O |
 //! | `surplus` | gives claims back immediately when a limit is paused or made smaller |
 //! | this file | lends claims, orders more, and releases those that are not used |
 //!
-//! Never used with a store in the same process, which decides in memory anyway. Tested by `tests/it/sdk/reuse.rs`.
+//! Never used with a store in the same process, which decides in memory anyway. Tested by `tests/workloads` and
+//! `tests/it/sdk/reuse.rs`.
 
+mod bucket;
 mod copies;
+mod credit;
 mod owed;
 mod parts;
 mod rate;
 mod shelf;
 mod surplus;
+mod take_queue;
 mod waiting;
 
-use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -36,14 +40,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::claim::{AcquireRequest, PendingAcquire, Recalled, Slots, begin};
-use crate::data::{AcquireError, Plan, locked};
+use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, does_io};
 use crate::hold::{EventKind, Hold, Intent, Lent, Under};
 
 use copies::ReusedClaim;
-pub(crate) use owed::Owed;
+pub(crate) use owed::{KnownLimit, Owed, Spend};
 use rate::Rates;
-use shelf::{ClaimOrder, Put};
+use shelf::{ClaimOrder, PoolScope, Put};
 
 /// When an order has waited for this long, the program releases idle claims that use the same limits.
 const MAKE_WAY_AFTER: Duration = Duration::from_millis(20);
@@ -115,12 +119,15 @@ impl Kept {
         let Some(pool) = plan.pool.as_deref() else {
             return Offer::Own;
         };
-        let names = || -> HashSet<String> {
+        let scope = || {
             let wanted = plan.wanted().into_iter();
-            wanted.map(|it| format!("{}/{}", it.lock, it.key)).collect()
+            PoolScope {
+                names: wanted.map(|it| format!("{}/{}", it.lock, it.key)).collect(),
+                priority: plan.spec.priority.unwrap_or(0),
+            }
         };
         self.shelf()
-            .ask(pool, names, self.engine.now(), ReusedClaim::is_usable)
+            .ask(pool, scope, self.engine.now(), ReusedClaim::is_usable)
     }
 
     /// Begins an acquisition that gets a kept claim immediately.
@@ -150,9 +157,12 @@ impl Kept {
         shown: String,
         waited: Duration,
     ) {
+        if !self.engine.has_bug(SeededBug::UseNotRecorded) {
+            self.engine.record.begin_use(kept.uid());
+        }
         let claim = Arc::clone(kept.hold());
         let events = Arc::clone(self.engine.events());
-        let event = events.emit(claim.name(), Some(&claim.uid()), &shown, || {
+        let event = events.emit(claim.name(), Some(kept.uid()), &shown, || {
             EventKind::Acquired { waited }
         });
         hold.set_acquired_event(event);
@@ -183,11 +193,11 @@ impl Kept {
         }
     }
 
-    /// Handles the result of an order for this many copies.
+    /// Handles the result of an order.
     fn fetched(
         self: &Arc<Self>,
         pool: &Arc<str>,
-        ordered: usize,
+        order: u64,
         fetched: Result<Slots, AcquireError>,
     ) {
         let claim = fetched.map(|slots| (slots.hold().cloned(), slots));
@@ -196,39 +206,47 @@ impl Kept {
                 let uses = hold.grant(|it| it.uses);
                 let copies = ReusedClaim::all_of(pool, hold, slots);
                 let mut shelf = self.shelf();
-                shelf.came(pool, ordered, copies.len(), self.engine.now());
+                shelf.came(pool, order, copies.len(), self.engine.now());
                 if uses == 1 {
                     shelf.note_plain(pool, self.engine.now());
                 }
                 drop(shelf);
+                let is_new = !self.engine.has_bug(SeededBug::GrantReleasedUnused);
                 for kept in copies {
-                    self.put_back(kept);
+                    self.put(kept, is_new);
                 }
             }
             // Cannot happen: every acquisition that asks for something has a claim.
-            Ok((None, _)) => self.shelf().end_order(pool, ordered),
+            Ok((None, _)) => self.shelf().end_order(pool, order),
             Err(error) => {
-                let mut shelf = self.shelf();
-                shelf.end_order(pool, ordered);
-                let next = shelf.next_waiting(pool);
-                drop(shelf);
-                if let Some(waits) = next {
+                let failed = self.shelf().fail_order(pool, order, !error.is_retryable());
+                for waits in failed {
                     // A caller that has gone needs no answer.
-                    let _ = waits.send(Err(error));
+                    let _ = waits.send(Err(error.clone()));
                 }
             }
         }
         self.order(pool);
     }
 
+    /// Returns a copy that is no longer used to its pool.
+    fn put_back(self: &Arc<Self>, kept: ReusedClaim) {
+        self.put(kept, false);
+    }
+
     /// Decides what happens to an unused copy: the next acquisition in the queue gets it, or it is kept, or released.
-    fn put_back(self: &Arc<Self>, mut kept: ReusedClaim) {
+    fn put(self: &Arc<Self>, mut kept: ReusedClaim, is_new: bool) {
         let pool = Arc::clone(kept.pool());
         loop {
             let ends = self.engine.is_closed() || self.keeps_nothing.load(Ordering::Acquire);
             let keeps = kept.is_usable() && !ends;
             let hold = Arc::clone(kept.hold());
-            let put = self.shelf().put(&pool, kept, keeps, self.engine.now());
+            let put = if is_new {
+                Shelf::put_granted
+            } else {
+                Shelf::put
+            };
+            let put = put(&mut self.shelf(), &pool, kept, keeps, self.engine.now());
             match put {
                 Put::Next(waits, next) => match waits.send(Ok(next)) {
                     // The acquisition has given up at this moment.
@@ -236,7 +254,6 @@ impl Kept {
                     Ok(()) | Err(Err(_)) => return,
                 },
                 Put::Kept => {
-                    self.engine.record.add(&hold);
                     // The controller may have asked for the claim just before it was back on the shelf.
                     if hold.allowed() < u32::MAX {
                         self.recall(&hold);
@@ -255,7 +272,10 @@ impl Kept {
     /// The guard of an acquisition that used a claim has ended.
     fn end_use(self: &Arc<Self>, kept: ReusedClaim, intent: Intent) {
         if matches!(intent, Intent::Detach | Intent::Yield) {
+            // The application may still be using the slots, so the claim stays marked as in use.
             kept.hold().intend(intent);
+        } else {
+            self.engine.record.end_use(kept.uid());
         }
         self.put_back(kept);
     }
@@ -328,13 +348,12 @@ impl Kept {
                 let Some(kept) = kept.upgrade() else {
                     return;
                 };
-                let (now, record) = (kept.engine.now(), &kept.engine.record);
-                let old_parts = kept.parts().expire(now);
+                let now = kept.engine.now();
+                let old_parts = kept.rate_state().parts.expire(now);
                 drop(old_parts);
-                record.look(now);
                 let mut shelf = kept.shelf();
                 let old = shelf.expire(now);
-                let is_done = shelf.has_no_idle() && kept.parts().is_empty() && record.is_empty();
+                let is_done = shelf.has_no_idle() && kept.rate_state().parts.is_empty();
                 if is_done {
                     kept.looks_for_idle.store(false, Ordering::Release);
                 }
@@ -363,7 +382,7 @@ async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
     };
     let begun = match begin(&kept.engine, request) {
         Ok(begun) => begun,
-        Err(error) => return kept.fetched(&pool, ordered, Err(error)),
+        Err(error) => return kept.fetched(&pool, order.id, Err(error)),
     };
     let mut held = std::pin::pin!(begun.held());
     let mut was_too_many = false;
@@ -371,23 +390,23 @@ async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
     loop {
         tokio::select! {
             biased;
-            fetched = &mut held => return kept.fetched(&pool, ordered, fetched),
+            fetched = &mut held => return kept.fetched(&pool, order.id, fetched),
             () = tokio::time::sleep(pause) => {}
         }
         let in_the_way = kept.shelf().make_way(&pool);
         drop(in_the_way);
         if pause == ORDERS_LOOK_EVERY && ordered > 1 {
             // The claim waits in the queue, and will serve one acquisition. Each of the others needs its own claim there.
-            kept.shelf().note_scarce(&pool, ordered, kept.engine.now());
+            kept.shelf().note_scarce(&pool, order.id, kept.engine.now());
             ordered = 1;
             kept.order(&pool);
         }
         pause = ORDERS_LOOK_EVERY;
         let mut shelf = kept.shelf();
-        let is_too_many = ordered == 1 && shelf.has_ordered_too_many(&pool, kept.engine.now());
+        let is_too_many = ordered == 1 && shelf.is_surplus(&pool, order.id, kept.engine.now());
         if is_too_many && was_too_many {
             // Returning drops `held`, which gives up the order.
-            return shelf.end_order(&pool, ordered);
+            return shelf.end_order(&pool, order.id);
         }
         was_too_many = is_too_many;
     }

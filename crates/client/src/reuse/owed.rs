@@ -1,188 +1,231 @@
-//! What this process owes its rate limits, or has to its credit: callers say after a call how much more it used than
-//! its request took ([`Client::spent`](crate::Client::spent)), and the next request for the limit settles that.
+//! The balance of this client on each rate limit. A state machine without I/O.
 //!
-//! What was granted, plus what is owed, is what was named, plus what was spent. Never reads a clock and never sends
-//! anything. Tested below.
+//! Callers report how much more or less a call used than its request took ([`Client::spent`](crate::Client::spent)),
+//! and the next request for the limit settles the difference. A debt stays until it is paid. A refund expires (`credit`).
 
 use std::collections::HashMap;
 use std::time::Duration;
 
+use sluice_api::Decay;
+
+use super::credit::Credit;
 use crate::data::Stamp;
 
-/// Most slots of one call of `spent`, in either direction. More counts as this many.
-const SPENT_MAX: i64 = 1_000_000;
-/// Most limits that are remembered. What is spent of others is forgotten.
+/// The maximum number of limits with an account.
 const LIMITS_MAX: usize = 1_000;
-/// How long the number of slots that was read of a limit counts.
+/// How long the result of reading a limit is cached.
 const READ_FOR: Duration = Duration::from_secs(60);
-/// When to read it again if it could not be read.
+/// The delay before a failed read is retried.
 const READ_AGAIN: Duration = Duration::from_secs(10);
+/// Repeating a request wastes the slots of its first grant, so after that requests get no discount for this long.
+const DISCOUNT_BACKOFF: Duration = Duration::from_secs(60);
 
-/// What is owed, by limit.
+/// The accounts, by limit.
 #[derive(Debug, Default)]
 pub(crate) struct Owed(HashMap<String, Account>);
 
-/// What is owed to one limit.
-#[derive(Clone, Copy, Debug, Default)]
+/// What was read of a limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KnownLimit {
+    /// The maximum size of one request.
+    pub(crate) slots: u32,
+    pub(crate) decay: Option<Decay>,
+}
+
+/// The result of [`Owed::spend`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Spend {
+    Recorded,
+    /// Recorded, but the client has never requested this limit, so the name may be misspelt.
+    NewLimit,
+    /// Not recorded, because too many limits have debts.
+    TooManyLimits,
+}
+
+#[derive(Debug)]
 struct Account {
-    /// Less than 0 if earlier requests took more than was spent.
-    owed: i64,
-    /// How many slots the limit has, and when that was read.
-    slots: Option<(u32, Stamp)>,
+    debt: u64,
+    credit: Credit,
+    /// The part of the credit that requests in flight rely on.
+    reserved: u64,
+    /// Expired refunds, up to the size of the last request. They offset later overuse, but never lower a request.
+    allowance: u64,
+    last_named: u32,
+    /// When a discount last expired while its request was waiting.
+    revoked_at: Option<Stamp>,
+    limit: Option<KnownLimit>,
+    read_at: Option<Stamp>,
 }
 
 impl Owed {
-    /// Adds slots that were spent beyond what a request took, or that it took in vain if `slots` is negative. False if
-    /// there are too many limits.
-    pub(crate) fn spend(&mut self, limit: &str, slots: i64) -> bool {
-        if !self.0.contains_key(limit) {
-            if self.0.len() >= LIMITS_MAX {
-                self.0.retain(|_, account| account.owed != 0);
-            }
-            if self.0.len() >= LIMITS_MAX {
-                return false;
-            }
+    /// Records that a call used this many slots more than were taken for it, or fewer if negative.
+    pub(crate) fn spend(&mut self, limit: &str, slots: i64, now: Stamp) -> Spend {
+        let is_new = !self.0.contains_key(limit);
+        let Some(account) = self.open(limit, now) else {
+            return Spend::TooManyLimits;
+        };
+        match slots > 0 {
+            true => account.overuse(slots.unsigned_abs(), now),
+            false => account.refund(slots.unsigned_abs(), now),
         }
-        let account = self.0.entry(limit.to_owned()).or_default();
-        let slots = slots.clamp(-SPENT_MAX, SPENT_MAX);
-        account.owed = account.owed.saturating_add(slots);
+        match is_new {
+            true => Spend::NewLimit,
+            false => Spend::Recorded,
+        }
+    }
+
+    /// Returns whether the next request for this limit has something to settle.
+    pub(crate) fn has_balance(&self, limit: &str) -> bool {
+        let account = self.0.get(limit);
+        account.is_some_and(|it| it.debt > 0 || it.credit.balance() > 0)
+    }
+
+    /// Returns whether the limit has to be read, because there is no recent result.
+    pub(crate) fn is_unread(&self, limit: &str, now: Stamp) -> bool {
+        self.0.get(limit).is_none_or(|account| {
+            let valid_for = account.limit.map_or(READ_AGAIN, |_| READ_FOR);
+            let read_at = account.read_at;
+            read_at.is_none_or(|at| now.at_most_since(at) >= valid_for)
+        })
+    }
+
+    /// Records the result of reading a limit. After a failed read the previous result stays valid. Returns whether
+    /// there is one.
+    pub(crate) fn read(&mut self, limit: &str, known: Option<KnownLimit>, now: Stamp) -> bool {
+        self.open(limit, now).is_some_and(|account| {
+            account.limit = known.or(account.limit);
+            account.read_at = Some(now);
+            account.limit.is_some()
+        })
+    }
+
+    /// Returns the time in which the limit refills one slot, if that is known.
+    pub(crate) fn slot_time(&self, limit: &str) -> Option<Duration> {
+        let decay = self.0.get(limit)?.limit?.decay?;
+        Duration::from_secs(decay.per_seconds.unsigned_abs().into())
+            .checked_div(decay.slots.unsigned_abs())
+    }
+
+    /// Returns how many slots a request for `named` slots takes: at least one, and at most all slots of the limit.
+    /// Follow it with [`Owed::granted`] or [`Owed::undo`].
+    pub(crate) fn take(&mut self, limit: &str, named: u32, now: Stamp) -> u32 {
+        let Some(account) = self.open(limit, now) else {
+            return named;
+        };
+        let Some(known) = account.limit else {
+            return named;
+        };
+        let at_most = |slots: u64, most: u32| u32::try_from(slots).unwrap_or(most).min(most);
+        let paid = at_most(account.debt, known.slots.saturating_sub(named));
+        account.debt -= u64::from(paid);
+        // A request for more than the limit has is denied as it is.
+        let revoked_at = account.revoked_at;
+        let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
+        if paid > 0 || named > known.slots || known.decay.is_none() || backs_off {
+            return named + paid;
+        }
+        let discount = at_most(account.unreserved(), named.saturating_sub(1));
+        account.reserved += u64::from(discount);
+        named - discount
+    }
+
+    /// Checks a request's discount after its grant. If the credit expired more than `tolerance` ago, revokes the
+    /// discount and returns true: the request has to be repeated in full.
+    pub(crate) fn revoke_expired(
+        &mut self,
+        limit: &str,
+        discount: u32,
+        tolerance: Duration,
+        now: Stamp,
+    ) -> bool {
+        let slot_time = self.slot_time(limit).unwrap_or_default();
+        let Some(account) = self.open(limit, now) else {
+            return true;
+        };
+        let uncovered = account.reserved.saturating_sub(account.credit.balance());
+        let uncovered = u32::try_from(uncovered).unwrap_or(u32::MAX);
+        if uncovered <= 1 || slot_time.saturating_mul(uncovered) <= tolerance {
+            return false;
+        }
+        account.reserved = account.reserved.saturating_sub(discount.into());
+        account.revoked_at = Some(now);
         true
     }
 
-    /// Whether the number of slots of a limit has to be read before the next request takes more than it names.
-    pub(crate) fn is_unread(&self, limit: &str, now: Stamp) -> bool {
-        let is_old = |(slots, read): (u32, Stamp)| {
-            let counts_for = if slots > 0 { READ_FOR } else { READ_AGAIN };
-            now.at_most_since(read) >= counts_for
-        };
-        self.0
-            .get(limit)
-            .is_some_and(|account| account.owed > 0 && account.slots.is_none_or(is_old))
+    /// Records that a request was granted.
+    pub(crate) fn granted(&mut self, limit: &str, named: u32, took: u32, now: Stamp) {
+        if let Some(account) = self.open(limit, now) {
+            let discount = named.saturating_sub(took).into();
+            account.reserved = account.reserved.saturating_sub(discount);
+            account.credit.take(named.max(took).into(), discount, now);
+            account.last_named = named;
+        }
     }
 
-    /// Notes how many slots a limit has. `None` if that could not be read: the last number counts on. False if there is
-    /// none.
-    pub(crate) fn read(&mut self, limit: &str, slots: Option<u32>, now: Stamp) -> bool {
-        let Some(account) = self.0.get_mut(limit) else {
-            return false;
-        };
-        let known = account.slots.map(|(slots, _)| slots);
-        let slots = slots.or(known).unwrap_or(0);
-        account.slots = Some((slots, now));
-        slots > 0
+    /// Undoes [`Owed::take`] for a request that was not granted.
+    pub(crate) fn undo(&mut self, limit: &str, named: u32, took: u32, now: Stamp) {
+        if let Some(account) = self.open(limit, now) {
+            let discount = named.saturating_sub(took).into();
+            account.reserved = account.reserved.saturating_sub(discount);
+            account.debt += u64::from(took.saturating_sub(named));
+        }
     }
 
-    /// How many slots a request takes that names this many: at least one, and at most all slots of the limit. The rest
-    /// stays owed.
-    pub(crate) fn take(&mut self, limit: &str, named: u32) -> u32 {
-        let Some(account) = self.0.get_mut(limit).filter(|_| named > 0) else {
-            return named;
-        };
-        // A request for more than the limit has is refused as it is.
-        let most = account.slots.map_or(0, |(slots, _)| slots).max(named);
-        let all = i64::from(named).saturating_add(account.owed);
-        let takes = u32::try_from(all.max(1)).unwrap_or(most).min(most);
-        account.settle(named, takes);
-        takes
-    }
-
-    /// Undoes `take` for a request that was not granted.
-    pub(crate) fn undo(&mut self, limit: &str, named: u32, took: u32) {
-        let account = self.0.entry(limit.to_owned()).or_default();
-        account.settle(took, named);
+    /// Returns the up-to-date account of a limit, creating it if there is capacity.
+    fn open(&mut self, limit: &str, now: Stamp) -> Option<&mut Account> {
+        if !self.0.contains_key(limit) {
+            if self.0.len() >= LIMITS_MAX {
+                // Forgetting credit is safe. Forgetting a debt is not.
+                self.0.retain(|_, it| it.debt > 0 || it.reserved > 0);
+            }
+            if self.0.len() >= LIMITS_MAX {
+                return None;
+            }
+            self.0.insert(limit.to_owned(), Account::new(now));
+        }
+        let account = self.0.get_mut(limit)?;
+        if let Some(decay) = account.limit.and_then(|it| it.decay) {
+            account.credit.refill(decay, now);
+        }
+        Some(account)
     }
 }
 
 impl Account {
-    fn settle(&mut self, named: u32, takes: u32) {
-        let more = i64::from(named).saturating_sub(i64::from(takes));
-        self.owed = self.owed.saturating_add(more);
+    fn new(now: Stamp) -> Self {
+        Self {
+            debt: 0,
+            credit: Credit::new(now),
+            reserved: 0,
+            allowance: 0,
+            last_named: 0,
+            revoked_at: None,
+            limit: None,
+            read_at: None,
+        }
+    }
+
+    fn unreserved(&self) -> u64 {
+        self.credit.balance().saturating_sub(self.reserved)
+    }
+
+    fn overuse(&mut self, slots: u64, now: Stamp) {
+        self.credit.report(0, now);
+        let allowed = slots.min(self.allowance);
+        self.allowance -= allowed;
+        let covered = (slots - allowed).min(self.unreserved());
+        self.credit.spend(covered);
+        self.debt = self.debt.saturating_add(slots - allowed - covered);
+    }
+
+    fn refund(&mut self, slots: u64, now: Stamp) {
+        let repaid = slots.min(self.debt);
+        self.debt -= repaid;
+        let expired = self.credit.report(slots - repaid, now);
+        self.allowance = (self.allowance + expired).min(self.last_named.into());
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Stamp = Stamp {
-        monotonic: Duration::ZERO,
-        wall: Duration::ZERO,
-    };
-
-    fn of_100_slots() -> Owed {
-        let mut owed = Owed::default();
-        assert!(owed.spend("llm", 0));
-        assert!(owed.read("llm", Some(100), NOW) && owed.read("llm", None, NOW));
-        owed
-    }
-
-    #[test]
-    fn the_next_request_takes_more_or_less() {
-        let mut owed = of_100_slots();
-        owed.spend("llm", 7);
-        assert_eq!((owed.take("llm", 10), owed.take("llm", 10)), (17, 10));
-        owed.spend("llm", -12);
-        let takes = [0; 3].map(|_| owed.take("llm", 10));
-        assert_eq!(takes, [1, 7, 10]);
-        owed.spend("llm", 150);
-        let takes = [0; 3].map(|_| owed.take("llm", 10));
-        assert_eq!(takes, [100, 70, 10]);
-        assert_eq!((owed.take("other", 10), owed.take("llm", 0)), (10, 0));
-    }
-
-    #[test]
-    fn a_limit_that_was_not_read_gives_no_more_than_is_named() {
-        let mut owed = Owed::default();
-        owed.spend("llm", 5);
-        assert!(owed.is_unread("llm", NOW) && !owed.is_unread("other", NOW));
-        assert!(!owed.read("llm", None, NOW));
-        assert_eq!((owed.take("llm", 10), owed.0["llm"].owed), (10, 5));
-        let later = |time| Stamp {
-            monotonic: time,
-            wall: time,
-        };
-        assert!(!owed.is_unread("llm", NOW) && owed.is_unread("llm", later(READ_AGAIN)));
-        owed.read("llm", Some(100), NOW);
-        assert!(
-            !owed.is_unread("llm", later(READ_AGAIN)) && owed.is_unread("llm", later(READ_FOR))
-        );
-    }
-
-    #[test]
-    fn granted_and_owed_are_named_and_spent() {
-        let mut random = fastrand::Rng::with_seed(7);
-        for _ in 0..200 {
-            let mut owed = of_100_slots();
-            let (mut granted, mut named, mut spent) = (0, 0, 0);
-            for _ in 0..100 {
-                if random.bool() {
-                    let slots = random.i64(-300..300);
-                    owed.spend("llm", slots);
-                    spent += slots;
-                    continue;
-                }
-                let names = random.u32(1..=100);
-                let takes = owed.take("llm", names);
-                assert!((1..=100).contains(&takes), "{takes}");
-                if random.u8(..) < 50 {
-                    owed.undo("llm", names, takes);
-                } else {
-                    (granted, named) = (granted + i64::from(takes), named + i64::from(names));
-                }
-                assert_eq!(granted + owed.0["llm"].owed, named + spent);
-            }
-        }
-    }
-
-    #[test]
-    fn too_many_limits_are_refused_and_settled_ones_make_room() {
-        let mut owed = Owed::default();
-        for limit in 0..LIMITS_MAX {
-            assert!(owed.spend(&limit.to_string(), 1));
-        }
-        assert!(!owed.spend("one more", 1) && owed.spend("7", i64::MAX));
-        assert_eq!(owed.0["7"].owed, 1 + SPENT_MAX);
-        owed.spend("8", -1);
-        assert!(owed.spend("one more", 1));
-    }
-}
+#[path = "owed_tests.rs"]
+mod tests;

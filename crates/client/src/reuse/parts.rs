@@ -1,236 +1,222 @@
-//! Parts of a rate limit that this program holds, and takes slots from without a request. A state machine without I/O.
+//! The parts of rate limits that this client holds, and takes from without a request. A state machine without I/O.
 //!
-//! A part has some slots of a limit with `decay`, and an equal share of the slots that come back. At first, all slots of a
-//! part are free. Each take uses some, and they come back with time. Takes of one *pool* ask for the same. A pool has one
-//! part or several; it gets another one when its takes have to wait.
+//! A part is a claim for some slots of one limit with `decay`, and for the same share of its refill. Each limit has one
+//! *pool* of parts, which serves all takes of the client. A take is debited from every limit that it names or from
+//! none, and may be split across the parts of a pool. Each part stays within its own token bucket, so the limit's bound
+//! holds for their sum.
 //!
-//! - A program that takes rarely has no part. A pool can have parts from its second take within a second.
-//! - Time is measured by the slower of two clocks, so that a program never takes more than its part.
+//! A client that takes rarely has no part. A pool can have parts from its second take within a second.
 //!
-//! Never reads a clock and never sends anything. `U` is the claim of a part. Tested in `parts_tests`.
+//! `U` is the claim of a part. Tested in `parts_tests`.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::bucket::Bucket;
 use super::shelf::{HOT_WITHIN, IDLE_MAX, KINDS_MAX, PLAIN_FOR};
 use crate::data::Stamp;
-use sluice_api::Decay;
 
-/// Most parts of one pool.
-const PARTS_MAX: usize = 64;
-/// How many parts a limit has, if it has enough slots.
-const PARTS_OF_LIMIT: u32 = 64;
-/// The least number of parts in a limit: a part has at most a quarter of the limit's slots.
-const LEAST_PARTS: u32 = 4;
-/// Least number of slots that come back in a second. Slower limits have no parts: a claim for each take is quick enough.
-const LEAST_RATE: u32 = 10;
-/// A bucket starts a new measurement after this time, so that a clock that was set has only a short effect.
-const COUNTS_FROM: Duration = Duration::from_secs(1);
+/// The maximum number of parts in one pool. A limit of 127 slots can have a part for each slot.
+const PARTS_MAX: usize = 128;
+/// The maximum number of parts of one limit that are being requested.
+const ORDERS_MAX: usize = 4;
 
-/// The slots of a part, and how they come back with time.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Bucket {
-    /// A slot is counted in this many units, one for each nanosecond of its period, so that no fraction is lost.
-    parts_per_slot: u128,
-    slots: u32,
-    back: u32,
-    /// Units that were used and had not come back at `since`.
-    used: u128,
-    since: Stamp,
+/// A request to take from rate limits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Take {
+    /// The number of slots for each limit, sorted by key.
+    pub(super) slots: Vec<(String, u32)>,
+    pub(super) priority: i32,
 }
 
-/// All parts, by the pool of takes.
+/// The result of a take.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum TakeOutcome {
+    /// All limits were debited.
+    Done,
+    /// Nothing was debited. The list is empty if the take only has to wait for earlier takes.
+    Waits(Vec<Shortage>),
+    /// The take needs an ordinary claim.
+    Own,
+}
+
+/// A limit whose parts do not have enough free slots for a take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shortage {
+    /// The index of the limit in the take.
+    pub(super) index: usize,
+    /// The earliest time at which enough slots can be free; `None` if the parts are too small even when full.
+    pub(super) wait: Option<Duration>,
+}
+
+/// A part that was granted.
+#[derive(Debug)]
+pub(super) struct Part<U> {
+    claim: U,
+    bucket: Bucket,
+    used_at: Stamp,
+}
+
+/// All pools, by limit.
 #[derive(Debug)]
 pub(crate) struct Parts<U> {
-    pools: HashMap<String, Pool<U>>,
+    pools: BTreeMap<String, Pool<U>>,
 }
 
 #[derive(Debug)]
 struct Pool<U> {
     parts: Vec<Part<U>>,
     waiting: usize,
-    is_ordered: bool,
+    /// The priorities at which a part is being requested.
+    ordered: Vec<i32>,
     asked: Stamp,
+    /// When the limit was found to have no parts.
     plain: Option<Stamp>,
-    /// Takes of this size or more need a claim of their own: a part would have too much of the limit.
+    /// Takes of this size or more need an ordinary claim, because a part would have too much of the limit.
     too_large: Option<u32>,
 }
 
-#[derive(Debug)]
-struct Part<U> {
-    claim: U,
-    bucket: Bucket,
-    used_at: Stamp,
-}
-
-/// The result of a take.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Take {
-    /// It is done.
-    Done,
-    /// It is possible after this time, if no other take comes first; `None` if that time is not known.
-    Waits(Option<Duration>),
-    /// It needs a claim of its own.
-    Own,
-}
-
-/// How many slots a part of this limit has; `None` where it has no parts.
-pub(super) fn part_of(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
-    let back = u32::try_from(decay.slots).ok()?;
-    let seconds = u32::try_from(decay.per_seconds).ok()?;
-    // At least one slot of the part comes back in each period.
-    let least = limit_slots.div_ceil(back.max(1));
-    let part = (limit_slots / PARTS_OF_LIMIT).max(least).max(take).max(1);
-    let is_quick = back.checked_div(seconds)? >= LEAST_RATE;
-    (is_quick && part <= limit_slots / LEAST_PARTS).then_some(part)
-}
-
-impl Bucket {
-    pub(super) fn new(slots: u32, comes_back: Decay, now: Stamp) -> Self {
-        let seconds = u64::try_from(comes_back.per_seconds).unwrap_or(1).max(1);
+impl<U> Part<U> {
+    pub(super) fn new(claim: U, bucket: Bucket, now: Stamp) -> Self {
         Self {
-            parts_per_slot: Duration::from_secs(seconds).as_nanos(),
-            slots,
-            back: u32::try_from(comes_back.slots).unwrap_or(0),
-            used: 0,
-            since: now,
+            claim,
+            bucket,
+            used_at: now,
         }
-    }
-
-    /// The units that are in use now.
-    fn used(&self, now: Stamp) -> u128 {
-        let back = now.at_least_since(self.since).as_nanos();
-        self.used
-            .saturating_sub(back.saturating_mul(u128::from(self.back)))
-    }
-
-    /// Takes slots, or returns how long until that is possible; `None`: never.
-    fn take(&mut self, slots: u32, now: Stamp) -> Result<(), Option<Duration>> {
-        let used = self.used(now);
-        if used == 0 || now.at_most_since(self.since) >= COUNTS_FROM {
-            self.used = used;
-            self.since = now;
-        }
-        let more = u128::from(slots).saturating_mul(self.parts_per_slot);
-        let all = u128::from(self.slots).saturating_mul(self.parts_per_slot);
-        let surplus = used.saturating_add(more).saturating_sub(all);
-        if surplus == 0 {
-            self.used = self.used.saturating_add(more);
-            return Ok(());
-        }
-        let comes = more <= all && self.back > 0;
-        let wait = comes.then(|| surplus.div_ceil(u128::from(self.back)));
-        let wait = wait.and_then(|nanos| u64::try_from(nanos).ok());
-        Err(wait.map(Duration::from_nanos))
     }
 }
 
 impl<U> Default for Parts<U> {
     fn default() -> Self {
         Self {
-            pools: HashMap::new(),
+            pools: BTreeMap::new(),
         }
     }
 }
 
 impl<U> Parts<U> {
-    /// Takes slots for a new caller, if no other caller waits already.
+    /// Takes slots for a new caller, unless earlier callers are waiting for one of its limits.
     pub(super) fn ask(
         &mut self,
-        name: &str,
-        slots: u32,
+        take: &Take,
         now: Stamp,
         usable: impl Fn(&U) -> bool,
-    ) -> Take {
-        if let Some(pool) = self.pools.get_mut(name) {
-            let is_cold = pool.is_cold(now);
-            pool.asked = now;
-            return match pool.waiting {
-                _ if is_cold || pool.is_plain(now) => Take::Own,
-                0 => pool.take(slots, now, usable),
-                _ => Take::Waits(None),
+    ) -> TakeOutcome {
+        let (mut needs_claim, mut has_queue) = (false, false);
+        for (limit, _) in &take.slots {
+            let Some(pool) = self.pools.get_mut(limit) else {
+                self.add_pool(limit, now);
+                needs_claim = true;
+                continue;
             };
+            needs_claim |= pool.is_cold(now) || pool.is_plain(now);
+            has_queue |= pool.waiting > 0;
+            pool.asked = now;
         }
+        match (needs_claim, has_queue) {
+            (true, _) => TakeOutcome::Own,
+            (false, true) => TakeOutcome::Waits(Vec::new()),
+            (false, false) => self.take(take, now, usable),
+        }
+    }
+
+    fn add_pool(&mut self, limit: &str, now: Stamp) {
         if self.pools.len() >= KINDS_MAX {
             self.pools.retain(|_, pool| !pool.is_cold(now));
         }
         if self.pools.len() < KINDS_MAX {
-            self.pools.insert(name.to_owned(), Pool::new(now));
+            self.pools.insert(limit.to_owned(), Pool::new(now));
         }
-        Take::Own
     }
 
-    /// Takes slots for the first caller in the queue.
+    /// Takes slots for a caller whose turn it is: from all of its limits, or from none.
     pub(super) fn take(
         &mut self,
-        name: &str,
-        slots: u32,
+        take: &Take,
         now: Stamp,
         usable: impl Fn(&U) -> bool,
-    ) -> Take {
-        match self.pools.get_mut(name) {
-            Some(pool) if !pool.is_plain(now) => pool.take(slots, now, usable),
-            Some(_) | None => Take::Own,
-        }
-    }
-
-    /// Counts a caller that begins to wait, or stops waiting.
-    pub(super) fn waits(&mut self, name: &str, begins: bool) {
-        if let Some(pool) = self.pools.get_mut(name) {
-            pool.waiting = match begins {
-                true => pool.waiting.saturating_add(1),
-                false => pool.waiting.saturating_sub(1),
+    ) -> TakeOutcome {
+        let (mut debits, mut shortages) = (Vec::new(), Vec::new());
+        for (index, (limit, slots)) in take.slots.iter().enumerate() {
+            let Some(pool) = self.pools.get_mut(limit).filter(|it| !it.is_plain(now)) else {
+                return TakeOutcome::Own;
             };
+            match pool.select(*slots, now, &usable) {
+                Ok(selected) => debits.push(selected),
+                Err(None) if pool.too_large.is_some_and(|least| *slots >= least) => {
+                    return TakeOutcome::Own;
+                }
+                Err(wait) => shortages.push(Shortage { index, wait }),
+            }
+        }
+        if !shortages.is_empty() {
+            return TakeOutcome::Waits(shortages);
+        }
+        for ((limit, slots), selected) in take.slots.iter().zip(debits) {
+            if let Some(pool) = self.pools.get_mut(limit) {
+                pool.debit(*slots, &selected, now);
+            }
+        }
+        TakeOutcome::Done
+    }
+
+    /// Counts a caller that starts or stops waiting.
+    pub(super) fn waits(&mut self, take: &Take, begins: bool) {
+        for (limit, _) in &take.slots {
+            if let Some(pool) = self.pools.get_mut(limit) {
+                pool.waiting = match begins {
+                    true => pool.waiting.saturating_add(1),
+                    false => pool.waiting.saturating_sub(1),
+                };
+            }
         }
     }
 
-    /// Whether a caller waits.
-    pub(super) fn is_waited_for(&self, name: &str) -> bool {
-        self.pools.get(name).is_some_and(|pool| pool.waiting > 0)
+    /// Returns whether a caller is waiting for this limit.
+    pub(super) fn is_waited_for(&self, limit: &str) -> bool {
+        self.pools.get(limit).is_some_and(|pool| pool.waiting > 0)
     }
 
-    /// Whether to order another part now: one at a time.
-    pub(super) fn order(&mut self, name: &str) -> bool {
-        let Some(pool) = self.pools.get_mut(name) else {
+    /// Returns whether to request another part now. One is in flight at a time for each priority.
+    pub(super) fn order(&mut self, limit: &str, priority: i32) -> bool {
+        let Some(pool) = self.pools.get_mut(limit) else {
             return false;
         };
-        let orders = !pool.is_ordered && pool.parts.len() < PARTS_MAX;
-        pool.is_ordered |= orders;
+        let orders = !pool.ordered.contains(&priority)
+            && pool.ordered.len() < ORDERS_MAX
+            && pool.parts.len() < PARTS_MAX;
+        pool.ordered.extend(orders.then_some(priority));
         orders
     }
 
-    /// An order has ended, with a part or without one. `is_impossible`: the limit has no parts.
-    pub(super) fn ordered(
-        &mut self,
-        name: &str,
-        part: Option<(U, Bucket)>,
-        is_impossible: bool,
-        now: Stamp,
-    ) {
-        if let Some(pool) = self.pools.get_mut(name) {
-            pool.is_ordered = false;
-            pool.plain = is_impossible.then_some(now);
-            pool.parts.extend(part.map(|(claim, bucket)| Part {
-                claim,
-                bucket,
-                used_at: now,
-            }));
+    /// Records that the request for a part has finished, with or without one.
+    pub(super) fn ordered(&mut self, limit: &str, priority: i32, part: Option<Part<U>>) {
+        if let Some(pool) = self.pools.get_mut(limit) {
+            pool.ordered.retain(|it| *it != priority);
+            pool.parts.extend(part);
         }
     }
 
-    /// Notes that no part can serve takes of this size.
-    pub(super) fn note_too_large(&mut self, name: &str, slots: u32) {
-        if let Some(pool) = self.pools.get_mut(name) {
+    /// Records that a limit has no parts.
+    pub(super) fn note_plain(&mut self, limit: &str, now: Stamp) {
+        if let Some(pool) = self.pools.get_mut(limit) {
+            pool.plain = Some(now);
+        }
+    }
+
+    /// Records that no part can serve takes of this size.
+    pub(super) fn note_too_large(&mut self, limit: &str, slots: u32) {
+        if let Some(pool) = self.pools.get_mut(limit) {
             pool.too_large = pool.too_large.into_iter().chain([slots]).min();
         }
     }
 
-    /// Removes the parts that `which` chooses by their pool and claim. Returns their claims.
+    /// Removes the parts that `which` selects by limit and claim, and returns their claims.
     pub(super) fn remove(&mut self, which: impl Fn(&str, &U) -> bool) -> Vec<U> {
-        self.take_out(|pool, part| which(pool, &part.claim))
+        self.take_out(|limit, part| which(limit, &part.claim))
     }
 
-    /// Removes parts that were not used for long, and returns their claims. Forgets pools that are not asked for.
+    /// Removes idle parts and returns their claims. Also removes unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
         let old = self.take_out(|_, part| now.at_most_since(part.used_at) >= IDLE_MAX);
         self.pools
@@ -240,21 +226,21 @@ impl<U> Parts<U> {
 
     fn take_out(&mut self, which: impl Fn(&str, &Part<U>) -> bool) -> Vec<U> {
         let mut taken = Vec::new();
-        for (name, pool) in &mut self.pools {
-            let parts = pool.parts.extract_if(.., |part| which(name, part));
+        for (limit, pool) in &mut self.pools {
+            let parts = pool.parts.extract_if(.., |part| which(limit, part));
             taken.extend(parts.map(|part| part.claim));
         }
         taken
     }
 
-    /// Whether this pool has a part.
-    pub(super) fn has_any(&self, name: &str) -> bool {
+    /// Returns whether the client has a part of this limit.
+    pub(super) fn has_any(&self, limit: &str) -> bool {
         self.pools
-            .get(name)
+            .get(limit)
             .is_some_and(|pool| !pool.parts.is_empty())
     }
 
-    /// Whether no pool has a part.
+    /// Returns whether the client has no part at all.
     pub(super) fn is_empty(&self) -> bool {
         self.pools.values().all(|pool| pool.parts.is_empty())
     }
@@ -265,7 +251,7 @@ impl<U> Pool<U> {
         Self {
             parts: Vec::new(),
             waiting: 0,
-            is_ordered: false,
+            ordered: Vec::new(),
             asked: now,
             plain: None,
             too_large: None,
@@ -273,7 +259,7 @@ impl<U> Pool<U> {
     }
 
     fn is_cold(&self, now: Stamp) -> bool {
-        let is_idle = self.parts.is_empty() && self.waiting == 0 && !self.is_ordered;
+        let is_idle = self.parts.is_empty() && self.waiting == 0 && self.ordered.is_empty();
         is_idle && now.at_most_since(self.asked) >= HOT_WITHIN
     }
 
@@ -282,22 +268,49 @@ impl<U> Pool<U> {
             .is_some_and(|since| now.at_most_since(since) < PLAIN_FOR)
     }
 
-    /// Takes from the first part that has enough slots, so that parts that are not needed stay unused and expire.
-    fn take(&mut self, slots: u32, now: Stamp, usable: impl Fn(&U) -> bool) -> Take {
-        if self.too_large.is_some_and(|least| slots >= least) {
-            return Take::Own;
-        }
-        let mut soonest: Option<Duration> = None;
-        for part in self.parts.iter_mut().filter(|part| usable(&part.claim)) {
-            match part.bucket.take(slots, now) {
-                Ok(()) => {
-                    part.used_at = now;
-                    return Take::Done;
-                }
-                Err(wait) => soonest = soonest.into_iter().chain(wait).min(),
+    /// Returns the indices of the first parts that together have this many free slots, so that surplus parts stay
+    /// unused and expire. Otherwise returns the wait of a [`Shortage`].
+    fn select(
+        &mut self,
+        slots: u32,
+        now: Stamp,
+        usable: impl Fn(&U) -> bool,
+    ) -> Result<Vec<usize>, Option<Duration>> {
+        let (mut selected, mut missing) = (Vec::new(), slots);
+        for (index, part) in self.parts.iter_mut().enumerate() {
+            if usable(&part.claim) {
+                selected.push(index);
+                missing = missing.saturating_sub(part.bucket.free(now));
+            }
+            if missing == 0 {
+                return Ok(selected);
             }
         }
-        Take::Waits(soonest)
+        let parts = selected.iter().filter_map(|index| self.parts.get(*index));
+        let buckets = parts.map(|part| &part.bucket);
+        let capacity: u32 = buckets.clone().map(Bucket::slots).sum();
+        if capacity < slots {
+            return Err(None);
+        }
+        // Before the missing slots are free, some part has refilled its proportional share of them.
+        let wait = buckets.filter_map(|bucket| {
+            let share = u64::from(missing) * u64::from(bucket.slots());
+            let share = u32::try_from(share.div_ceil(capacity.into())).ok()?;
+            bucket.refills_in(share, now)
+        });
+        Err(wait.min())
+    }
+
+    fn debit(&mut self, mut slots: u32, selected: &[usize], now: Stamp) {
+        for index in selected {
+            if let Some(part) = self.parts.get_mut(*index) {
+                let taken = part.bucket.take(slots, now);
+                slots -= taken;
+                if taken > 0 {
+                    part.used_at = now;
+                }
+            }
+        }
     }
 }
 

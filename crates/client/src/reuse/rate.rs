@@ -1,40 +1,82 @@
-//! Takes slots from a rate limit without a request for each take: a program that takes often holds a part of the rate
-//! (`parts`) and counts its takes itself (docs/internals/design.md 5.9).
+//! Serves takes from parts of rate limits, so that a busy client needs no request for each take
+//! (docs/internals/design.md 5.9).
 //!
-//! The claim of a part is renewed and released like any other claim. The controller asks for it when other programs would
-//! wait for long, or when the rate changes. If a limit has no parts, each take needs a request.
-//!
-//! `parts` decides how much may be taken. Tested by `tests/it/sdk/reuse_rate.rs`.
+//! The claim of a part is renewed and released like any other. The controller recalls it when other clients would wait
+//! too long, or when the rate changes. `parts` decides how much may be taken, and `take_queue` in which order. Tested by
+//! `tests/workloads` and `tests/it/sdk/reuse_rate.rs`.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::Kept;
-use super::parts::{Bucket, Parts, Take, part_of};
-use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
-use crate::data::{AcquireError, Belief, Found, Plan, locked};
-use crate::hold::{EventKind, Hold};
 use sluice_api::Decay;
+use tokio::sync::{Notify, oneshot};
 
-/// Another part is ordered for a take that would have to wait longer than this.
-const ORDER_AFTER: Duration = Duration::from_millis(20);
-/// How often to check whether an ordered part is still needed, and whether a waiting take can go on.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+use super::Kept;
+use super::bucket::{Bucket, part_size};
+use super::parts::{Part, Parts, Take, TakeOutcome};
+use super::take_queue::{TakeQueue, Ticket};
+use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
+use crate::data::{AcquireError, Belief, Found, Plan, Stamp, locked};
+use crate::hold::{EventKind, Hold};
 
-/// The claim of a part. It is released when this is dropped.
+/// Another part is requested for a take that has to wait longer than this in total.
+const ORDER_AFTER: Duration = Duration::from_millis(2);
+/// The longest interval between two checks of the waiting takes, and of whether a requested part is still needed.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout for reading a limit.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The claim of a part. Dropping it releases the claim.
 #[derive(Debug)]
 pub(crate) struct RatePart {
     hold: Arc<Hold>,
     _slots: Slots,
-    /// The limit's rate when the part was asked for.
+    /// The limit's rate when the part was requested.
     rate: LimitRate,
 }
 
-/// The slots of a limit, and how they come back.
+/// The burst and refill of a limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct LimitRate {
     slots: u32,
     decay: Decay,
+}
+
+/// The parts of a client, and the takes that are waiting for them.
+#[derive(Debug, Default)]
+pub(crate) struct Rates {
+    state: Mutex<RateState>,
+    /// Wakes the task that serves the queue.
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RateState {
+    pub(super) parts: Parts<RatePart>,
+    queue: TakeQueue<Waiter>,
+    is_served: bool,
+}
+
+/// The caller of a waiting take.
+#[derive(Debug)]
+struct Waiter {
+    plan: Arc<Plan>,
+    since: Stamp,
+    /// Receives true if the take was debited, and false if it needs an ordinary claim.
+    debited: oneshot::Sender<bool>,
+}
+
+/// Removes a take from the queue when dropped.
+struct Queued<'a>(&'a Kept, Ticket);
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.rate_state();
+        if let Some((take, _)) = state.queue.remove(self.1) {
+            state.parts.waits(&take, false);
+            self.0.rates.changed.notify_one();
+        }
+    }
 }
 
 impl LimitRate {
@@ -43,28 +85,22 @@ impl LimitRate {
         let decay = limit.decay?;
         Some(Self { slots, decay })
     }
-}
 
-/// All parts of an engine, and the queues of waiting takes.
-#[derive(Debug, Default)]
-pub(crate) struct Rates {
-    parts: std::sync::Mutex<Parts<RatePart>>,
-    /// The queue of each pool. With one queue for all pools, a full limit would hold up the takes of other limits.
-    turns: std::sync::Mutex<std::collections::HashMap<Arc<str>, std::sync::Weak<Turns>>>,
-}
+    fn part_size(self, take: u32) -> Option<u32> {
+        part_size(self.slots, self.decay, take)
+    }
 
-/// The queue of one pool of takes.
-#[derive(Debug, Default)]
-struct Turns {
-    first: tokio::sync::Mutex<()>,
-    /// Notified when a part has come, or an order has ended.
-    news: tokio::sync::Notify,
-}
-
-/// Counts a take as waiting until this is dropped.
-struct InQueue<'a> {
-    kept: &'a Kept,
-    pool: &'a str,
+    /// Returns the part that a claim was granted, or `None` if the controller granted a single take instead.
+    fn part(self, slots: Slots, size: u32, now: Stamp) -> Option<Part<RatePart>> {
+        let hold = Arc::clone(slots.hold()?);
+        let bucket = Bucket::new(size, hold.grant(|it| it.comes_back)?, now);
+        let claim = RatePart {
+            hold,
+            _slots: slots,
+            rate: self,
+        };
+        Some(Part::new(claim, bucket, now))
+    }
 }
 
 impl RatePart {
@@ -73,59 +109,32 @@ impl RatePart {
     }
 }
 
-impl Rates {
-    fn turns(&self, pool: &Arc<str>) -> Arc<Turns> {
-        let mut turns = locked(&self.turns);
-        let known = turns.get(pool).and_then(std::sync::Weak::upgrade);
-        known.unwrap_or_else(|| {
-            let new = Arc::new(Turns::default());
-            turns.retain(|_, turns| turns.strong_count() > 0);
-            turns.insert(Arc::clone(pool), Arc::downgrade(&new));
-            new
-        })
-    }
-}
-
-impl<'a> InQueue<'a> {
-    fn new(kept: &'a Kept, pool: &'a str) -> Self {
-        kept.parts().waits(pool, true);
-        Self { kept, pool }
-    }
-}
-
-impl Drop for InQueue<'_> {
-    fn drop(&mut self) {
-        self.kept.parts().waits(self.pool, false);
-    }
-}
-
 impl Kept {
-    pub(super) fn parts(&self) -> MutexGuard<'_, Parts<RatePart>> {
-        locked(&self.rates.parts)
+    pub(super) fn rate_state(&self) -> MutexGuard<'_, RateState> {
+        locked(&self.rates.state)
     }
 
-    /// Begins a take.
+    /// Begins a take of these slots.
     pub(crate) fn begin_take(
         self: &Arc<Self>,
         request: AcquireRequest,
+        slots: Vec<(String, u32)>,
     ) -> Result<PendingAcquire, AcquireError> {
-        let Some((pool, slots)) = request.plan.take() else {
-            return begin(&self.engine, request);
-        };
-        let now = self.engine.now();
-        let take = self.parts().ask(pool, slots, now, RatePart::is_usable);
-        match take {
-            Take::Done if self.engine.is_closed() => Err(AcquireError::Closed),
-            Take::Done => {
-                self.tell_taken(&request.plan, Duration::ZERO);
+        let priority = request.plan.spec.priority.unwrap_or(0);
+        let (take, now) = (Take { slots, priority }, self.engine.now());
+        let outcome = self.rate_state().parts.ask(&take, now, RatePart::is_usable);
+        match outcome {
+            TakeOutcome::Done if self.engine.is_closed() => Err(AcquireError::Closed),
+            TakeOutcome::Done => {
+                self.emit_taken(&request.plan, Duration::ZERO);
                 Ok(PendingAcquire::held_already(Slots::nothing()))
             }
-            Take::Waits(_) if !request.tried_once => self.wait_for_take(request),
-            Take::Waits(_) | Take::Own => begin(&self.engine, request),
+            TakeOutcome::Waits(_) if request.plan.may_wait() => self.wait_for_take(request, take),
+            TakeOutcome::Waits(_) | TakeOutcome::Own => begin(&self.engine, request),
         }
     }
 
-    fn tell_taken(&self, plan: &Plan, waited: Duration) {
+    fn emit_taken(&self, plan: &Plan, waited: Duration) {
         let events = self.engine.events();
         events.emit("", None, &plan.shown, || EventKind::Acquired { waited });
     }
@@ -133,18 +142,19 @@ impl Kept {
     fn wait_for_take(
         self: &Arc<Self>,
         request: AcquireRequest,
+        take: Take,
     ) -> Result<PendingAcquire, AcquireError> {
         let hold = Hold::unnamed(self.engine.clock());
         launch(&self.engine, hold, |counted, hold, reply| {
             let kept = Arc::clone(self);
             let mut caller = Caller::new(&self.engine, &hold, request, reply);
             async move {
-                // The task counts until it has ended.
+                // The acquisition counts until this task finishes.
                 let _counted = counted;
                 let plan = Arc::clone(caller.plan());
                 let taken = tokio::select! {
                     biased;
-                    taken = kept.take_in_turn(&plan) => Some(taken),
+                    taken = kept.take_in_turn(&plan, take) => Some(taken),
                     _ = caller.gives_up() => None,
                 };
                 match taken {
@@ -159,139 +169,194 @@ impl Kept {
         })
     }
 
-    /// Takes from a part as soon as that is possible, after all takes that came before.
-    async fn take_in_turn(self: &Arc<Self>, plan: &Arc<Plan>) -> Result<(), AcquireError> {
-        let Some((pool, slots)) = plan.take() else {
-            return Ok(());
-        };
+    /// Waits in the queue until the take is debited from parts, or granted to an ordinary claim.
+    async fn take_in_turn(
+        self: &Arc<Self>,
+        plan: &Arc<Plan>,
+        take: Take,
+    ) -> Result<(), AcquireError> {
         let begun = self.engine.now();
-        let pool: Arc<str> = pool.into();
-        let turns = self.rates.turns(&pool);
-        let waits = InQueue::new(self, &pool);
-        let turn = turns.first.lock().await;
-        loop {
-            let mut news = std::pin::pin!(turns.news.notified());
-            news.as_mut().enable();
-            let now = self.engine.now();
-            let take = self.parts().take(&pool, slots, now, RatePart::is_usable);
-            let wait = match take {
-                Take::Done => {
-                    self.tell_taken(plan, now.at_most_since(begun));
-                    return Ok(());
-                }
-                Take::Own => break,
-                Take::Waits(wait) => wait,
-            };
-            if wait.is_none_or(|wait| wait > ORDER_AFTER) && self.parts().order(&pool) {
-                let (kept, plan) = (Arc::clone(self), Arc::clone(plan));
-                self.engine
-                    .spawn(async move { kept.fetch_part(plan).await });
-            }
-            tokio::select! {
-                () = news => {}
-                () = tokio::time::sleep(wait.unwrap_or(LOOK_EVERY).min(LOOK_EVERY)) => {}
-            }
+        let (debited, served) = oneshot::channel();
+        let waiter = Waiter {
+            plan: Arc::clone(plan),
+            since: begun,
+            debited,
+        };
+        let _queued = self.enqueue(take, waiter);
+        if served.await == Ok(true) {
+            self.emit_taken(plan, self.engine.now().at_most_since(begun));
+            return Ok(());
         }
-        drop((turn, waits));
-        let own = begin(&self.engine, AcquireRequest::of((**plan).clone()))?;
+        let own = begin(&self.engine, AcquireRequest::of(Plan::clone(plan)))?;
         own.held().await.map(drop)
     }
 
-    /// Gets a part of the rate, if the limit has parts.
-    async fn fetch_part(self: Arc<Self>, plan: Arc<Plan>) {
-        let Some((pool, slots)) = plan.take() else {
+    fn enqueue(self: &Arc<Self>, take: Take, waiter: Waiter) -> Queued<'_> {
+        let mut state = self.rate_state();
+        state.parts.waits(&take, true);
+        let ticket = state.queue.push(take, waiter);
+        if std::mem::replace(&mut state.is_served, true) {
+            self.rates.changed.notify_one();
+        } else {
+            self.engine.spawn(Arc::clone(self).serve_queue());
+        }
+        Queued(self, ticket)
+    }
+
+    /// Serves the queue until it is empty.
+    async fn serve_queue(self: Arc<Self>) {
+        while let Some(wait) = self.serve_once() {
+            // Both outcomes lead to the next pass.
+            let _ = tokio::time::timeout(wait, self.rates.changed.notified()).await;
+        }
+    }
+
+    /// Serves the takes whose turn it is, and requests missing parts. Returns the time until the next pass, if any.
+    fn serve_once(self: &Arc<Self>) -> Option<Duration> {
+        let now = self.engine.now();
+        let state = &mut *self.rate_state();
+        let (parts, queue) = (&mut state.parts, &mut state.queue);
+        let pass = queue.serve(now, |take| parts.take(take, now, RatePart::is_usable));
+        for (take, waiter, is_debited) in pass.finished {
+            parts.waits(&take, false);
+            // A caller that gives up leaves the queue on this thread, so it is still there.
+            let _ = waiter.debited.send(is_debited);
+        }
+        for limit in pass.starved {
+            self.engine.spawn(Arc::clone(self).give_up_parts(limit));
+        }
+        let mut next_pass = POLL_INTERVAL;
+        for (ticket, shortage) in pass.shortages {
+            let wait = shortage.wait.unwrap_or(POLL_INTERVAL);
+            next_pass = next_pass.min(wait);
+            if let Some((take, waiter)) = queue.get(ticket)
+                && now.at_most_since(waiter.since) + wait > ORDER_AFTER
+                && let Some((limit, _)) = take.slots.get(shortage.index)
+                && parts.order(limit, take.priority)
+            {
+                let (plan, take) = (Arc::clone(&waiter.plan), take.clone());
+                let fetch = Arc::clone(self).fetch_part(plan, take, shortage.index);
+                self.engine.spawn(fetch);
+            }
+        }
+        state.is_served = !queue.is_empty();
+        state.is_served.then_some(next_pass)
+    }
+
+    /// Requests a part of the limit with this index in the take.
+    async fn fetch_part(self: Arc<Self>, plan: Arc<Plan>, take: Take, index: usize) {
+        let Some((limit, _)) = take.slots.get(index) else {
             return;
         };
-        let limits = self.engine.store().limit_statuses(&plan.wanted()).await;
-        let limit = limits.into_iter().next().and_then(|limit| limit.found);
-        let rate = limit.as_ref().and_then(LimitRate::of);
-        let size = rate.and_then(|rate| Some((rate, part_of(rate.slots, rate.decay, slots)?)));
-        let part = match size {
-            Some((rate, size)) => self.hold_part(&plan, pool, rate, size).await,
-            None => Err(()),
-        };
-        let has_parts = |rate: LimitRate| part_of(rate.slots, rate.decay, 1).is_some();
-        let is_too_large = size.is_none() && rate.is_some_and(has_parts);
-        if is_too_large {
-            self.parts().note_too_large(pool, slots);
+        let sizes = self.read_part_sizes(&plan, &take).await;
+        let mut part = None;
+        if let Some((rate, size)) = sizes.and_then(|sizes| sizes.get(index).copied()) {
+            match self.claim_part(plan.part(index, size), limit).await {
+                Ok(None) => {}
+                granted => {
+                    let slots = granted.ok().flatten();
+                    part = slots.and_then(|it| rate.part(it, size, self.engine.now()));
+                    if part.is_none() {
+                        // Ordinary claims work with any controller, and report an error to each caller.
+                        self.note_plain(limit);
+                    }
+                }
+            }
         }
-        let is_impossible = part.is_err() && !is_too_large;
-        let now = self.engine.now();
-        self.parts()
-            .ordered(pool, part.unwrap_or_default(), is_impossible, now);
-        self.rates.turns(&pool.into()).news.notify_waiters();
+        self.rate_state().parts.ordered(limit, take.priority, part);
+        self.rates.changed.notify_one();
         self.look_for_idle();
     }
 
-    /// Gets a part with `size` slots. `Err`: the claim is not a part of the rate, or was not granted. `None`: no caller
-    /// waits any more.
-    async fn hold_part(
-        self: &Arc<Self>,
-        plan: &Arc<Plan>,
-        pool: &str,
-        rate: LimitRate,
-        size: u32,
-    ) -> Result<Option<(RatePart, Bucket)>, ()> {
-        let request = AcquireRequest {
-            recalled: Some(self.when_recalled(plan)),
-            ..AcquireRequest::of(plan.part(size))
-        };
-        let begun = begin(&self.engine, request);
-        let mut held = std::pin::pin!(begun.map_err(|_| ())?.held());
-        let slots = loop {
-            tokio::select! {
-                biased;
-                held = &mut held => break held.map_err(|_| ())?,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+    /// Stops using parts of a limit for a while, because this client's share is too small for its takes. Parts would be
+    /// recalled before they are used, and a released part counts as used in full. A paused limit proves nothing.
+    async fn give_up_parts(self: Arc<Self>, limit: String) {
+        let status = self.engine.read_limit(&limit, READ_TIMEOUT).await;
+        if status.found.is_some_and(|found| found.idle.is_empty()) {
+            self.note_plain(&limit);
+            drop(self.remove_parts(|key, _| key == limit));
+            self.rates.changed.notify_one();
+        }
+    }
+
+    fn note_plain(&self, limit: &str) {
+        self.rate_state().parts.note_plain(limit, self.engine.now());
+    }
+
+    /// Reads all limits of a take, and returns the part size for each. Returns `None` if one has no suitable part,
+    /// because the take then needs an ordinary claim for all of them.
+    async fn read_part_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<(LimitRate, u32)>> {
+        let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
+        let mut sizes = Vec::new();
+        for (index, (limit, slots)) in take.slots.iter().enumerate() {
+            let found = statuses.get(index).and_then(|it| it.found.as_ref());
+            let rate = found.and_then(LimitRate::of);
+            match rate.filter(|rate| rate.part_size(1).is_some()) {
+                None => self.note_plain(limit),
+                Some(rate) => match rate.part_size(*slots) {
+                    Some(size) => sizes.push((rate, size)),
+                    None => self.rate_state().parts.note_too_large(limit, *slots),
+                },
             }
-            if !self.parts().is_waited_for(pool) {
-                // Returning drops `held`, which gives up.
+        }
+        (sizes.len() == take.slots.len()).then_some(sizes)
+    }
+
+    /// Waits for the grant of a part's claim. Returns `None` once no take is waiting for the limit.
+    async fn claim_part(
+        self: &Arc<Self>,
+        plan: Plan,
+        limit: &str,
+    ) -> Result<Option<Slots>, AcquireError> {
+        let request = AcquireRequest {
+            recalled: Some(self.when_recalled(&Arc::new(plan.clone()))),
+            ..AcquireRequest::of(plan)
+        };
+        let mut held = std::pin::pin!(begin(&self.engine, request)?.held());
+        loop {
+            if let Ok(granted) = tokio::time::timeout(POLL_INTERVAL, &mut held).await {
+                return granted.map(Some);
+            }
+            if !self.rate_state().parts.is_waited_for(limit) {
+                // Dropping `held` withdraws the claim.
                 return Ok(None);
             }
-        };
-        let hold = Arc::clone(slots.hold().ok_or(())?);
-        let comes_back = hold.grant(|it| it.comes_back).ok_or(())?;
-        self.engine.record.add(&hold);
-        let bucket = Bucket::new(size, comes_back, self.engine.now());
-        let part = RatePart {
-            hold,
-            _slots: slots,
-            rate,
-        };
-        Ok(Some((part, bucket)))
+        }
     }
 
-    /// The controller asks for this claim: a part is released immediately, because its takes hold nothing.
+    /// Releases a part that the controller recalled. That is possible immediately, because takes hold nothing.
     pub(super) fn recall_part(&self, hold: &Arc<Hold>) {
-        let recalled = self.parts().remove(|_, part| Arc::ptr_eq(&part.hold, hold));
-        drop(recalled);
+        drop(self.remove_parts(|_, part| Arc::ptr_eq(&part.hold, hold)));
     }
 
-    /// The controller asks for a part of this pool. Gives back the others too, if the limit's rate has changed since they
-    /// were granted.
-    pub(super) fn look_for_old_parts(self: &Arc<Self>, plan: &Plan) {
-        let Some((pool, _)) = plan.take() else {
+    /// Releases the other parts of a recalled part's limit, if its rate has changed since they were granted.
+    pub(super) fn look_for_old_parts(self: &Arc<Self>, part: &Plan) {
+        let Some(wanted) = part.wanted().pop() else {
             return;
         };
-        if !self.parts().has_any(pool) {
+        if !self.rate_state().parts.has_any(&wanted.key) {
             return;
         }
-        let (kept, wanted, pool) = (Arc::clone(self), plan.wanted(), pool.to_owned());
+        let kept = Arc::clone(self);
         self.engine.spawn(async move {
-            let limits = kept.engine.store().limit_statuses(&wanted).await;
+            let store = kept.engine.store();
+            let limits = store.limit_statuses(std::slice::from_ref(&wanted)).await;
             let Some(limit) = limits.into_iter().next().and_then(|limit| limit.found) else {
                 return;
             };
             let rate = LimitRate::of(&limit).filter(|_| limit.idle.is_empty());
-            let is_old = |of: &str, part: &RatePart| of == pool && Some(part.rate) != rate;
-            let old = kept.parts().remove(is_old);
-            drop(old);
+            drop(kept.remove_parts(|key, part| key == wanted.key && Some(part.rate) != rate));
         });
     }
 
     /// Releases all parts.
     pub(super) fn release_parts(&self) -> Vec<Arc<Hold>> {
-        let parts = self.parts().remove(|_, _| true);
+        let parts = self.remove_parts(|_, _| true);
         parts.iter().map(|part| Arc::clone(&part.hold)).collect()
+    }
+
+    /// The caller drops the parts, so that their claims are released outside the lock.
+    fn remove_parts(&self, which: impl Fn(&str, &RatePart) -> bool) -> Vec<RatePart> {
+        self.rate_state().parts.remove(which)
     }
 }

@@ -8,11 +8,13 @@
 //! - Missing copies are ordered as one claim with several copies. If a limit had too little room for that, each acquisition
 //!   has a claim of its own for a while. Such a claim waits in the queue of the limit, where other programs can see it.
 //! - A claim is not kept if another pool of this program waits for the same limit: the controller would not ask for it.
+//!   A new grant always serves one acquisition first, or two pools would release their claims for each other forever.
+//! - Surplus orders are cancelled newest first, so that the older ones keep their queue positions.
 //!
 //! Never reads a clock and never sends anything. `U` is a copy, `W` a caller that waits, `P` what is ordered. Tested in
 //! `shelf_tests`.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use crate::data::Stamp;
@@ -35,7 +37,7 @@ pub(super) const PLAIN_FOR: Duration = Duration::from_secs(60);
 /// All pools, by what they ask for.
 #[derive(Debug)]
 pub(crate) struct Shelf<U, W, P> {
-    pools: HashMap<String, Pool<U, W, P>>,
+    pools: BTreeMap<String, Pool<U, W, P>>,
     tickets: u64,
 }
 
@@ -43,13 +45,13 @@ pub(crate) struct Shelf<U, W, P> {
 struct Pool<U, W, P> {
     /// The request with which a claim is ordered.
     plan: Option<P>,
-    /// Limits and locks that it names.
-    names: HashSet<String>,
+    scope: PoolScope,
     /// Idle copies, and since when they are idle. The last one is used first, so that the others can expire.
     idle: Vec<(U, Stamp)>,
     lent: usize,
     waiting: VecDeque<Waiter<W>>,
-    orders: usize,
+    /// The number of copies of each order, by its id.
+    orders: BTreeMap<u64, usize>,
     /// An order has not been granted for a while.
     is_held_up: bool,
     /// How many of the claims in use must not be reused, because the limit has no room for them.
@@ -64,9 +66,19 @@ struct Pool<U, W, P> {
     scarce: Option<Stamp>,
 }
 
+/// What decides whether two pools compete.
+#[derive(Debug)]
+pub(super) struct PoolScope {
+    /// The limits and locks that the pool's requests name.
+    pub(super) names: HashSet<String>,
+    pub(super) priority: i32,
+}
+
 /// An order of one claim, possibly with several copies.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClaimOrder<P> {
+    /// Increases with time, in one sequence with the tickets of waiting acquisitions.
+    pub(super) id: u64,
     pub(super) plan: P,
     /// How many acquisitions can use the claim at the same time.
     pub(super) copies: usize,
@@ -104,19 +116,18 @@ pub(super) enum Put<U, W> {
 impl<U, W, P> Default for Shelf<U, W, P> {
     fn default() -> Self {
         Self {
-            pools: HashMap::new(),
+            pools: BTreeMap::new(),
             tickets: 0,
         }
     }
 }
 
 impl<U, W, P: Clone> Shelf<U, W, P> {
-    /// A caller asks for a claim. `names` are the limits and locks of the pool; a claim that is not `usable` any more is
-    /// dropped.
+    /// Returns what a new acquisition gets. Drops idle claims that are no longer `usable`.
     pub(super) fn ask(
         &mut self,
         pool: &str,
-        names: impl FnOnce() -> HashSet<String>,
+        scope: impl FnOnce() -> PoolScope,
         now: Stamp,
         usable: impl Fn(&U) -> bool,
     ) -> Offer<U> {
@@ -127,7 +138,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
             if self.pools.len() >= KINDS_MAX {
                 return Offer::Own;
             }
-            self.pools.insert(pool.to_owned(), Pool::new(names()));
+            self.pools.insert(pool.to_owned(), Pool::new(scope()));
         }
         let Some(pool) = self.pools.get_mut(pool) else {
             return Offer::Own;
@@ -174,15 +185,14 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         let Some(pool) = self.pools.get_mut(pool) else {
             return false;
         };
-        let before = pool.waiting.len();
-        pool.waiting.retain(|waits| waits.ticket != ticket);
-        pool.waiting.len() < before
+        let index = pool.waiting.binary_search_by_key(&ticket, |it| it.ticket);
+        index.is_ok_and(|index| pool.waiting.remove(index).is_some())
     }
 
     /// The next order, if more copies are needed than are ordered already.
     pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<ClaimOrder<P>> {
         let pool = self.pools.get_mut(pool)?;
-        let missing = pool.needs(now).saturating_sub(pool.orders);
+        let missing = pool.needs(now).saturating_sub(pool.ordered());
         if missing == 0 {
             return None;
         }
@@ -190,27 +200,31 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         let is_scarce = scarce.is_some_and(|since| now.at_most_since(since) < SCARCE_FOR);
         let copies = if is_scarce { 1 } else { missing };
         let plan = pool.plan.clone()?;
-        pool.orders = pool.orders.saturating_add(copies);
-        Some(ClaimOrder { plan, copies })
+        self.tickets = self.tickets.wrapping_add(1);
+        let id = self.tickets;
+        pool.orders.insert(id, copies);
+        Some(ClaimOrder { id, plan, copies })
     }
 
-    /// Whether more copies are ordered than are needed.
-    pub(super) fn has_ordered_too_many(&self, pool: &str, now: Stamp) -> bool {
-        let pool = self.pools.get(pool);
-        pool.is_some_and(|pool| pool.orders > pool.needs(now))
+    /// Returns whether the orders that are older than this one provide all copies that are needed.
+    pub(super) fn is_surplus(&self, pool: &str, order: u64, now: Stamp) -> bool {
+        self.pools.get(pool).is_some_and(|pool| {
+            let older: usize = pool.orders.range(..order).map(|(_, copies)| copies).sum();
+            older >= pool.needs(now)
+        })
     }
 
-    /// This many ordered copies will not come.
-    pub(super) fn end_order(&mut self, pool: &str, copies: usize) {
+    /// Removes an order that was cancelled or has failed.
+    pub(super) fn end_order(&mut self, pool: &str, order: u64) {
         if let Some(pool) = self.pools.get_mut(pool) {
-            pool.orders = pool.orders.saturating_sub(copies);
+            pool.orders.remove(&order);
         }
     }
 
     /// A claim that was ordered with several copies still waits in the queue of its limit. It counts as one copy now.
-    pub(super) fn note_scarce(&mut self, pool: &str, ordered: usize, now: Stamp) {
-        self.end_order(pool, ordered.saturating_sub(1));
+    pub(super) fn note_scarce(&mut self, pool: &str, order: u64, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
+            pool.orders.insert(order, 1);
             pool.scarce = Some(now);
         }
     }
@@ -222,21 +236,43 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         }
     }
 
-    /// Removes the first acquisition from the queue. The caller tells it the error of a failed order.
-    pub(super) fn next_waiting(&mut self, pool: &str) -> Option<W> {
-        let pool = self.pools.get_mut(pool)?;
-        pool.waiting.pop_front().map(|waits| waits.who)
+    /// Removes the acquisitions that get the error of a failed order: the first one, and if the error `is_final`, all
+    /// that were waiting before the order was placed.
+    pub(super) fn fail_order(&mut self, pool: &str, order: u64, is_final: bool) -> Vec<W> {
+        let Some(pool) = self.pools.get_mut(pool) else {
+            return Vec::new();
+        };
+        pool.orders.remove(&order);
+        let earlier = pool.waiting.partition_point(|it| it.ticket < order);
+        let count = if is_final { earlier.max(1) } else { 1 };
+        let failed = pool.waiting.drain(..count.min(pool.waiting.len()));
+        failed.map(|waits| waits.who).collect()
     }
 
-    /// An ordered claim was granted with this many copies. The caller passes each of them to `put` next.
-    pub(super) fn came(&mut self, pool: &str, ordered: usize, copies: usize, now: Stamp) {
+    /// An ordered claim was granted with this many copies. The caller passes each of them to `put_granted` next.
+    pub(super) fn came(&mut self, pool: &str, order: u64, copies: usize, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
-            pool.orders = pool.orders.saturating_sub(ordered);
+            let ordered = pool.orders.remove(&order).unwrap_or(0);
             pool.is_held_up = false;
             pool.lent = pool.lent.saturating_add(copies);
             if copies < ordered {
                 pool.scarce = Some(now);
             }
+        }
+    }
+
+    /// Like [`Shelf::put`], for a copy that was just granted. The controller chose this pool, so it does not yield.
+    pub(super) fn put_granted(
+        &mut self,
+        pool: &str,
+        claim: U,
+        keeps: bool,
+        now: Stamp,
+    ) -> Put<U, W> {
+        let own = self.pools.get_mut(pool).filter(|_| keeps);
+        match own.and_then(|pool| pool.waiting.pop_front()) {
+            Some(waits) => Put::Next(waits.who, claim),
+            None => self.put(pool, claim, keeps, now),
         }
     }
 
@@ -282,7 +318,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         pool.idle.drain(..idle).map(|(claim, _)| claim).collect()
     }
 
-    /// Whether another pool of this program waits for a limit or lock of this pool.
+    /// Whether another pool of this program waits for a limit or lock of this pool, and may go first.
     fn is_in_the_way(&self, name: &str) -> bool {
         let Some(pool) = self.pools.get(name) else {
             return false;
@@ -291,7 +327,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
             waits.is_held_up
                 && !waits.waiting.is_empty()
                 && other != name
-                && !waits.names.is_disjoint(&pool.names)
+                && (pool.waiting.is_empty() || waits.scope.priority >= pool.scope.priority)
+                && !waits.scope.names.is_disjoint(&pool.scope.names)
         })
     }
 
@@ -302,9 +339,9 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
             return Vec::new();
         };
         pool.is_held_up = true;
-        let names = pool.names.clone();
+        let names = pool.scope.names.clone();
         let others = self.pools.iter_mut().filter(|(other, _)| *other != name);
-        let in_the_way = others.filter(|(_, other)| !other.names.is_disjoint(&names));
+        let in_the_way = others.filter(|(_, other)| !other.scope.names.is_disjoint(&names));
         in_the_way
             .flat_map(|(_, other)| other.take_idle(|_, _| true))
             .collect()
@@ -335,14 +372,14 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
 }
 
 impl<U, W, P> Pool<U, W, P> {
-    fn new(names: HashSet<String>) -> Self {
+    fn new(scope: PoolScope) -> Self {
         Self {
             plan: None,
-            names,
+            scope,
             idle: Vec::new(),
             lent: 0,
             waiting: VecDeque::new(),
-            orders: 0,
+            orders: BTreeMap::new(),
             is_held_up: false,
             surplus: 0,
             is_looked_at: false,
@@ -350,6 +387,10 @@ impl<U, W, P> Pool<U, W, P> {
             plain: None,
             scarce: None,
         }
+    }
+
+    fn ordered(&self) -> usize {
+        self.orders.values().sum()
     }
 
     /// How many copies should be ordered. If the program has none: one for each waiting acquisition. Otherwise: no more
@@ -373,7 +414,7 @@ impl<U, W, P> Pool<U, W, P> {
             .asked
             .is_some_and(|asked| now.at_most_since(asked) < HOT_WITHIN);
         let has_any = !self.idle.is_empty() || self.lent > 0 || !self.waiting.is_empty();
-        !asked && !has_any && self.orders == 0
+        !asked && !has_any && self.orders.is_empty()
     }
 
     fn take_idle(&mut self, mut which: impl FnMut(&U, Stamp) -> bool) -> Vec<U> {

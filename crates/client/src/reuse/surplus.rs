@@ -13,11 +13,8 @@ impl Kept {
     /// The controller asked for a claim of this pool. Reads the limit, to find out how many others have to go too.
     pub(super) fn look_for_surplus(self: &Arc<Self>, plan: &Plan) {
         let Some(pool) = plan.pool.clone() else {
-            return;
-        };
-        if plan.take().is_some() {
             return self.look_for_old_parts(plan);
-        }
+        };
         if !self.shelf().begin_look(&pool) {
             return;
         }

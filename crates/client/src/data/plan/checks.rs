@@ -1,6 +1,7 @@
 //! Refuses requests that the server would refuse, with a helpful message.
 
 use std::ops::RangeInclusive;
+use std::sync::Once;
 use std::time::Duration;
 
 use sluice_api::key::{BadKey, Key, MAX_NAME_LENGTH, quoted};
@@ -46,6 +47,17 @@ pub(super) fn seconds_within(
             range.end()
         ))),
         time => Ok(time.map(whole_seconds)),
+    }
+}
+
+/// Warns, once per process, about a duration that the API can only store rounded up.
+pub(super) fn warn_if_rounded(what: &str, time: Option<Duration>) {
+    static WARNED: Once = Once::new();
+    if let Some(time) = time.filter(|time| time.subsec_nanos() > 0) {
+        let seconds = whole_seconds(time);
+        WARNED.call_once(|| {
+            tracing::warn!(target: "sluice::client", "{what} of {time:?} is rounded up to {seconds} s; use whole seconds");
+        });
     }
 }
 

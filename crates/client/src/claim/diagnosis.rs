@@ -1,0 +1,53 @@
+//! Explains why an acquisition is still waiting, for its timeout error and for the log.
+//!
+//! Acquisitions without a claim of their own share one set of reads, because there can be thousands of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, try_join};
+
+use crate::data::{Obstacles, Wanted};
+use crate::engine::{Diagnosis, Engine};
+use crate::hold::Hold;
+use crate::store::why;
+
+/// The explanation given when too many different requests need one at the same time.
+const SKIPPED: &str = "the cause was not queried, because many requests of this process are waiting; `sluice queue` \
+                       shows the queue";
+
+/// Reads what blocks an acquisition. With `probe`, also checks that the API server responds.
+pub(super) fn diagnose(
+    engine: &Engine,
+    hold: &Hold,
+    wanted: Vec<Wanted>,
+    waited: Duration,
+    probe: bool,
+) -> BoxFuture<'static, Diagnosis> {
+    let (store, name) = (Arc::clone(engine.store()), hold.name().to_owned());
+    let has_claim = !hold.uid().is_empty();
+    let claim = match has_claim {
+        true => Some(name.clone()),
+        false => engine.asks_with(&wanted),
+    };
+    let key = (wanted.clone(), waited.as_secs(), probe);
+    let read = async move {
+        let store = store.as_ref();
+        let responds = async {
+            match probe {
+                true => why::answers(store, &name, has_claim).await,
+                false => Ok(()),
+            }
+        };
+        let cause = why::look(store, &wanted, waited, claim.as_deref()).map(Ok);
+        try_join(cause, responds).await.map(|(cause, ())| cause)
+    };
+    if has_claim {
+        return read.boxed();
+    }
+    match engine.diagnoses.join(key, read) {
+        Some(shared) => shared.boxed(),
+        None => std::future::ready(Ok((SKIPPED.to_owned(), Obstacles::default()))).boxed(),
+    }
+}

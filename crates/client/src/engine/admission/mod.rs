@@ -1,0 +1,105 @@
+//! Admission control for claims: bounds how many claims a client has pending on each limit or lock.
+//!
+//! A request needs a [`Permit`] before it creates its claim, and keeps it until the claim is no longer pending. Requests
+//! without a permit wait in the process, which costs the API server nothing. `queue` decides who gets a permit.
+
+mod demand;
+mod queue;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Notify;
+
+use crate::data::{Clock, Plan, Stamp, locked};
+use demand::Demand;
+use queue::{AdmissionQueue, ROTATE_AFTER, Rank, Status};
+
+/// The admission queue of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Admission(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    queue: AdmissionQueue,
+    wakers: HashMap<Rank, Arc<Notify>>,
+}
+
+/// A request's entry in the admission queue. Dropping it lets the next request in.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    state: Arc<Mutex<State>>,
+    clock: Arc<dyn Clock>,
+    rank: Rank,
+    changed: Arc<Notify>,
+}
+
+impl Admission {
+    /// Enqueues a request of a client in this namespace.
+    pub(crate) fn enqueue(&self, plan: &Plan, namespace: &str, clock: Arc<dyn Clock>) -> Permit {
+        let demand = Demand::of(plan, namespace);
+        let changed = Arc::new(Notify::new());
+        let mut state = locked(&self.0);
+        let priority = plan.spec.priority.unwrap_or(0);
+        let rank = state.queue.enqueue(demand, priority, clock.now());
+        state.wakers.insert(rank, Arc::clone(&changed));
+        state.wake();
+        Permit {
+            state: Arc::clone(&self.0),
+            clock,
+            rank,
+            changed,
+        }
+    }
+}
+
+impl State {
+    fn wake(&mut self) {
+        for rank in self.queue.take_changed() {
+            if let Some(waker) = self.wakers.get(&rank) {
+                waker.notify_one();
+            }
+        }
+    }
+}
+
+impl Permit {
+    /// Waits until the request may create its claim.
+    pub(crate) async fn admitted(&self) {
+        while self.status() == Some(Status::Queued) {
+            self.changed.notified().await;
+        }
+    }
+
+    /// Waits until the request has to withdraw its pending claim in favour of another request.
+    pub(crate) async fn preempted(&self) {
+        while self.status() != Some(Status::Preempted) {
+            let changed = tokio::time::timeout(ROTATE_AFTER / 4, self.changed.notified());
+            if changed.await.is_err() {
+                self.update(AdmissionQueue::reconsider);
+            }
+        }
+    }
+
+    /// Returns the request to its position in the queue, after its claim was withdrawn.
+    pub(crate) fn requeue(&self) {
+        self.update(AdmissionQueue::requeue);
+    }
+
+    fn status(&self) -> Option<Status> {
+        locked(&self.state).queue.status(self.rank)
+    }
+
+    fn update(&self, update: fn(&mut AdmissionQueue, Rank, Stamp)) {
+        let mut state = locked(&self.state);
+        update(&mut state.queue, self.rank, self.clock.now());
+        state.wake();
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        locked(&self.state).wakers.remove(&self.rank);
+        self.update(AdmissionQueue::remove);
+    }
+}

@@ -1,0 +1,121 @@
+//! Tests of the admission rules.
+
+use super::*;
+
+fn at(milliseconds: u64) -> Stamp {
+    let time = Duration::from_millis(milliseconds);
+    Stamp {
+        monotonic: time,
+        wall: time,
+    }
+}
+
+fn demand(amounts: &[(&str, i32)]) -> Demand {
+    let amounts = amounts.iter().map(|(key, it)| ((*key).to_owned(), *it));
+    Demand {
+        amounts: amounts.collect(),
+        ..Demand::default()
+    }
+}
+
+fn fill(queue: &mut AdmissionQueue, amounts: &[(&str, i32)], priority: i32) -> Vec<Rank> {
+    let enqueue = |_| queue.enqueue(demand(amounts), priority, at(0));
+    (0..100).map(enqueue).collect()
+}
+
+fn with_status(queue: &AdmissionQueue, ranks: &[Rank], status: Status) -> Vec<Rank> {
+    let ranks = ranks.iter().copied();
+    ranks
+        .filter(|it| queue.status(*it) == Some(status))
+        .collect()
+}
+
+#[test]
+fn equal_requests_are_admitted_in_order() {
+    let mut queue = AdmissionQueue::default();
+    let ranks = fill(&mut queue, &[("db", 1)], 0);
+    assert_eq!(queue.take_changed(), ranks[..PIPELINE_DEPTH]);
+    queue.remove(ranks[PIPELINE_DEPTH], at(0));
+    queue.remove(ranks[0], at(0));
+    assert_eq!(queue.take_changed(), [ranks[PIPELINE_DEPTH + 1]]);
+}
+
+#[test]
+fn a_request_that_might_be_granted_first_is_admitted() {
+    let mut queue = AdmissionQueue::default();
+    fill(&mut queue, &[("db", 2), ("gpu", 1)], 0);
+    let mut once = demand(&[("db", 2), ("gpu", 1)]);
+    once.terms.tries_once = true;
+    for (demand, priority, status) in [
+        (demand(&[("db", 3), ("gpu", 1)]), 0, Status::Queued),
+        (demand(&[("db", 2), ("gpu", 1)]), -1, Status::Queued),
+        (demand(&[("db", 2), ("gpu", 1)]), 1, Status::Admitted),
+        (demand(&[("db", 1), ("gpu", 1)]), 0, Status::Admitted),
+        (demand(&[("db", 2)]), -1, Status::Admitted),
+        (demand(&[("other", 9)]), -1, Status::Admitted),
+        (once, -1, Status::Admitted),
+    ] {
+        let rank = queue.enqueue(demand.clone(), priority, at(0));
+        assert_eq!(queue.status(rank), Some(status), "{demand:?}, {priority}");
+    }
+}
+
+#[test]
+fn a_higher_priority_preempts_the_last_claim() {
+    let mut queue = AdmissionQueue::default();
+    let low = fill(&mut queue, &[("db", 1)], 0);
+    fill(&mut queue, &[("db", 1)], 1);
+    let high = queue.enqueue(demand(&[("db", 1)]), 2, at(0));
+    let victim = low[PIPELINE_DEPTH - 1];
+    assert_eq!(with_status(&queue, &low, Status::Preempted), [victim]);
+    assert_eq!(queue.status(high), Some(Status::Queued));
+    queue.requeue(victim, at(10));
+    assert_eq!(queue.status(high), Some(Status::Admitted));
+    assert_eq!(with_status(&queue, &low, Status::Preempted), []);
+}
+
+#[test]
+fn incomparable_requests_take_turns_while_older_claims_stay() {
+    let mut queue = AdmissionQueue::default();
+    let enqueue = |n| queue.enqueue(demand(&[("db", 1), (&format!("lock {n}"), 1)]), 0, at(0));
+    let ranks: Vec<Rank> = (0..40).map(enqueue).collect();
+    let mut seen: BTreeSet<Rank> = queue.take_changed().into_iter().collect();
+    for second in 1..=8 {
+        queue.reconsider(ranks[0], at(second * 1_000 - 1));
+        assert_eq!(queue.take_changed(), []);
+        queue.reconsider(ranks[0], at(second * 1_000));
+        let victim = queue.take_changed()[0];
+        assert!(victim >= ranks[PENDING_MAX - 1]);
+        queue.requeue(victim, at(second * 1_000));
+        seen.extend(queue.take_changed());
+    }
+    assert_eq!(seen.len(), ranks.len());
+}
+
+#[test]
+fn random_operations_keep_the_bound_and_leave_no_admissible_request_waiting() {
+    for seed in 0..20 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let (mut queue, mut ranks) = (AdmissionQueue::default(), Vec::new());
+        for step in 0..600 {
+            let now = at(step * 20);
+            if ranks.is_empty() || random.u8(0..3) > 0 {
+                let lock = format!("lock {}", random.u64(0..=seed * 3));
+                let all = [("a", random.i32(1..4)), ("b", 1), (lock.as_str(), 1)];
+                let some = &all[random.usize(0..2)..random.usize(2..=3)];
+                ranks.push(queue.enqueue(demand(some), random.i32(0..4), now));
+            } else {
+                queue.remove(ranks.swap_remove(random.usize(..ranks.len())), now);
+            }
+            for victim in with_status(&queue, &ranks, Status::Preempted) {
+                queue.requeue(victim, now);
+            }
+            let largest = queue.windows.values().map(|it| it.pending.len()).max();
+            assert!(largest <= Some(PENDING_MAX), "seed {seed}");
+            let waiting = ranks.iter().find(|it| queue.is_admissible(**it, None));
+            assert_eq!(waiting, None, "seed {seed}, step {step}");
+        }
+        ranks.into_iter().for_each(|it| queue.remove(it, at(0)));
+        assert!(queue.windows.is_empty() && queue.queued.is_empty());
+    }
+}

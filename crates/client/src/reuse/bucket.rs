@@ -1,0 +1,114 @@
+//! The token bucket of one part of a rate limit, and the size of a part. No I/O.
+//!
+//! The bucket measures time by the slower of two clocks, so that a client never takes more than its part.
+
+use std::time::Duration;
+
+use sluice_api::Decay;
+
+use crate::data::Stamp;
+
+/// A limit with enough slots is divided into at most this many parts.
+const PARTS_OF_LIMIT: u32 = 64;
+/// A part has at most this fraction of the limit's slots.
+const LEAST_PARTS: u32 = 4;
+/// A part that is sized by [`REFILLS_TAKE_WITHIN_SECONDS`] has at most this fraction of the limit's slots.
+const LEAST_TIMED_PARTS: u32 = 8;
+/// A part should refill one take in this time. Otherwise it would expire as idle between two takes.
+const REFILLS_TAKE_WITHIN_SECONDS: u64 = 2;
+/// A limit that refills fewer slots per second has no parts, because a claim for each take is cheap enough.
+const LEAST_RATE: u64 = 5;
+/// The controller rounds a part's refill down to whole slots per period. That may cost at most this fraction of it.
+const ROUNDING_LOSS_MAX: u64 = 10;
+/// A bucket starts a new measurement after this time, so that a clock adjustment has only a short effect.
+const COUNTS_FROM: Duration = Duration::from_secs(1);
+
+/// The free slots of a part. Amounts are in *units*: a slot has one unit per nanosecond of the refill period, so that
+/// no fraction is lost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bucket {
+    units_per_slot: u128,
+    slots: u32,
+    /// Slots per period, which is also units per nanosecond.
+    refill: u32,
+    /// The units that were in use at `since`.
+    used: u128,
+    since: Stamp,
+}
+
+/// Returns the number of slots of a part that serves takes of this size, or `None` if there is no such part.
+pub(super) fn part_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
+    let refill = u64::try_from(decay.slots).ok()?;
+    let seconds = u64::try_from(decay.per_seconds).ok()?;
+    if refill.checked_div(seconds)? < LEAST_RATE {
+        return None;
+    }
+    let slots = u64::from(limit_slots);
+    let timed = u64::from(take)
+        .saturating_mul(slots * seconds)
+        .div_ceil(refill * REFILLS_TAKE_WITHIN_SECONDS);
+    let timed = u32::try_from(timed).unwrap_or(u32::MAX);
+    let least = (limit_slots / PARTS_OF_LIMIT)
+        .max(timed.min(limit_slots / LEAST_TIMED_PARTS))
+        .max(take)
+        .max(1);
+    (least..=limit_slots / LEAST_PARTS).find(|size| {
+        let exact = u64::from(*size) * refill;
+        exact % slots * ROUNDING_LOSS_MAX <= exact
+    })
+}
+
+impl Bucket {
+    /// Returns a full bucket.
+    pub(super) fn new(slots: u32, refill: Decay, now: Stamp) -> Self {
+        let seconds = u64::try_from(refill.per_seconds).unwrap_or(1).max(1);
+        Self {
+            units_per_slot: Duration::from_secs(seconds).as_nanos(),
+            slots,
+            refill: u32::try_from(refill.slots).unwrap_or(0),
+            used: 0,
+            since: now,
+        }
+    }
+
+    /// Returns the capacity in slots.
+    pub(super) fn slots(&self) -> u32 {
+        self.slots
+    }
+
+    /// Brings the bucket up to date, and returns the number of whole slots that are free.
+    pub(super) fn free(&mut self, now: Stamp) -> u32 {
+        let used = self.used(now);
+        if used == 0 || now.at_most_since(self.since) >= COUNTS_FROM {
+            self.used = used;
+            self.since = now;
+        }
+        let used = u32::try_from(used.div_ceil(self.units_per_slot)).unwrap_or(u32::MAX);
+        self.slots.saturating_sub(used)
+    }
+
+    /// Takes up to this many slots, and returns how many it took.
+    pub(super) fn take(&mut self, slots: u32, now: Stamp) -> u32 {
+        let taken = slots.min(self.free(now));
+        self.used += u128::from(taken) * self.units_per_slot;
+        taken
+    }
+
+    /// Returns the time until this many more slots are free, or the bucket is full. `None` if it is full already.
+    pub(super) fn refills_in(&self, slots: u32, now: Stamp) -> Option<Duration> {
+        let used = self.used(now);
+        let target = used
+            .div_ceil(self.units_per_slot)
+            .saturating_sub(slots.into());
+        let units = used.saturating_sub(target * self.units_per_slot);
+        let refills = units > 0 && self.refill > 0;
+        let nanos = refills.then(|| units.div_ceil(self.refill.into()))?;
+        u64::try_from(nanos).ok().map(Duration::from_nanos)
+    }
+
+    fn used(&self, now: Stamp) -> u128 {
+        let elapsed = now.at_least_since(self.since).as_nanos();
+        self.used
+            .saturating_sub(elapsed.saturating_mul(self.refill.into()))
+    }
+}

@@ -1,0 +1,155 @@
+//! The takes that are waiting for parts of rate limits, in order of priority and arrival. A state machine without I/O.
+//!
+//! Takes that name the same limits form one line. The first take of a line reserves each limit that it has found short,
+//! until it is served. So a small take never overtakes a large one, and a take that is waiting for one limit does not
+//! block the others that it names. All lines share one order, so reservations cannot deadlock.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::parts::{Shortage, Take, TakeOutcome};
+use crate::data::Stamp;
+
+/// A take falls back to an ordinary claim after its parts have been too small for this long. Two processes that each
+/// hold all parts of one of its limits therefore cannot block each other.
+const FALL_BACK_AFTER: Duration = Duration::from_secs(3);
+
+/// Identifies a waiting take, and orders it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket(Reverse<i32>, u64);
+
+/// All waiting takes. `W` is the caller.
+#[derive(Debug)]
+pub(super) struct TakeQueue<W> {
+    tickets: u64,
+    waiters: BTreeMap<Ticket, Waiter<W>>,
+    lines: BTreeMap<Vec<String>, BTreeSet<Ticket>>,
+}
+
+#[derive(Debug)]
+struct Waiter<W> {
+    take: Take,
+    caller: W,
+    /// The indices of the limits that it reserves.
+    reserved: BTreeSet<usize>,
+    /// Since when the parts of one of its limits have been too small.
+    starved_since: Option<Stamp>,
+}
+
+/// The result of one pass over the queue.
+#[derive(Debug)]
+pub(super) struct Pass<W> {
+    /// The takes that have left the queue, each with whether it was debited. The others need an ordinary claim.
+    pub(super) finished: Vec<(Take, W, bool)>,
+    /// What the first take of each line is waiting for.
+    pub(super) shortages: Vec<(Ticket, Shortage)>,
+    /// The limits whose parts stayed too small for so long that a take fell back to an ordinary claim.
+    pub(super) starved: BTreeSet<String>,
+}
+
+impl<W> Default for TakeQueue<W> {
+    fn default() -> Self {
+        Self {
+            tickets: 0,
+            waiters: BTreeMap::new(),
+            lines: BTreeMap::new(),
+        }
+    }
+}
+
+impl<W> TakeQueue<W> {
+    /// Adds a take.
+    pub(super) fn push(&mut self, take: Take, caller: W) -> Ticket {
+        self.tickets += 1;
+        let ticket = Ticket(Reverse(take.priority), self.tickets);
+        self.lines.entry(limits(&take)).or_default().insert(ticket);
+        let waiter = Waiter {
+            take,
+            caller,
+            reserved: BTreeSet::new(),
+            starved_since: None,
+        };
+        self.waiters.insert(ticket, waiter);
+        ticket
+    }
+
+    /// Returns a waiting take and its caller.
+    pub(super) fn get(&self, ticket: Ticket) -> Option<(&Take, &W)> {
+        self.waiters.get(&ticket).map(|it| (&it.take, &it.caller))
+    }
+
+    /// Removes a take, if it is still waiting.
+    pub(super) fn remove(&mut self, ticket: Ticket) -> Option<(Take, W)> {
+        let waiter = self.waiters.remove(&ticket)?;
+        let key = limits(&waiter.take);
+        let line = self.lines.get_mut(&key)?;
+        line.remove(&ticket);
+        if line.is_empty() {
+            self.lines.remove(&key);
+        }
+        Some((waiter.take, waiter.caller))
+    }
+
+    /// Returns whether no take is waiting.
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+    }
+
+    /// Calls `attempt` for each take whose turn it is.
+    pub(super) fn serve(
+        &mut self,
+        now: Stamp,
+        mut attempt: impl FnMut(&Take) -> TakeOutcome,
+    ) -> Pass<W> {
+        let (mut finished, mut shortages) = (Vec::new(), Vec::new());
+        let (mut reserved, mut starved) = (BTreeSet::new(), BTreeSet::new());
+        let heads = self.lines.values().filter_map(BTreeSet::first);
+        let mut heads: BTreeSet<Ticket> = heads.copied().collect();
+        while let Some(ticket) = heads.pop_first() {
+            let Some(waiter) = self.waiters.get_mut(&ticket) else {
+                continue;
+            };
+            if waiter.take.slots.iter().any(|it| reserved.contains(&it.0)) {
+                continue;
+            }
+            let outcome = attempt(&waiter.take);
+            if let TakeOutcome::Waits(short) = &outcome
+                && waiter.keeps_waiting(short, now)
+            {
+                let limits = waiter.reserved.iter();
+                let limits = limits.filter_map(|index| waiter.take.slots.get(*index));
+                reserved.extend(limits.map(|(limit, _)| limit.clone()));
+                shortages.extend(short.iter().map(|it| (ticket, *it)));
+            } else if let Some((take, caller)) = self.remove(ticket) {
+                if let TakeOutcome::Waits(short) = &outcome {
+                    let too_small = short.iter().filter(|it| it.wait.is_none());
+                    let limits = too_small.filter_map(|it| take.slots.get(it.index));
+                    starved.extend(limits.map(|(limit, _)| limit.clone()));
+                }
+                heads.extend(self.lines.get(&limits(&take)).and_then(BTreeSet::first));
+                finished.push((take, caller, outcome == TakeOutcome::Done));
+            }
+        }
+        Pass {
+            finished,
+            shortages,
+            starved,
+        }
+    }
+}
+
+impl<W> Waiter<W> {
+    /// Records a failed attempt. Returns false if the take should fall back to an ordinary claim.
+    fn keeps_waiting(&mut self, shortages: &[Shortage], now: Stamp) -> bool {
+        self.reserved.extend(shortages.iter().map(|it| it.index));
+        let is_starved = shortages.iter().any(|it| it.wait.is_none());
+        self.starved_since = is_starved.then(|| self.starved_since.unwrap_or(now));
+        self.starved_since
+            .is_none_or(|since| now.at_most_since(since) < FALL_BACK_AFTER)
+    }
+}
+
+fn limits(take: &Take) -> Vec<String> {
+    take.slots.iter().map(|(limit, _)| limit.clone()).collect()
+}
