@@ -24,8 +24,8 @@ jobs:
         key: tools-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'Cargo.lock') }}
         restore-keys: tools-
     - run: .ci/run
-  # What the job above has no time for: a thousand seeds of the simulation and of the core, two minutes of chaos, a minute
-  # without the API server, and the integration tests that take long. `.ci/long` lists them.
+  # What the job above has no time for: a thousand seeds of the simulation, the core and the SDK, two minutes of chaos, a
+  # minute without the API server, and the integration tests that take long. `.ci/long` lists them.
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

@@ -47,7 +47,7 @@ use self::processes::{Holder, Processes};
 use self::seat::Seat;
 use self::tenant::Tenant;
 use self::trouble::Trouble;
-pub(crate) use self::watches::shown;
+pub use self::watches::shown;
 use crate::check::{Checker, Truth, Violation};
 use crate::dice::Dice;
 use crate::run::Outcome;

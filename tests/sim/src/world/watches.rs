@@ -86,7 +86,7 @@ fn concerns(kind: Kind, scope: Option<&Name>, change: &Change) -> bool {
 }
 
 /// What a watch of this kind and scope shows of a change.
-pub(crate) fn shown(
+pub fn shown(
     server: &Server,
     kind: Kind,
     scope: Option<&Name>,

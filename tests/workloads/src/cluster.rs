@@ -1,0 +1,259 @@
+//! The modelled API server with network latency and a finite write throughput, and the real controller on it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use sluice::controller::transport::{Kind, Watched};
+use sluice::controller::{self, Config};
+use sluice::election::LeaseNews;
+use sluice::ledger::{
+    ClaimOptions, Decay, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, MemoryBounds, Mode, Name, Span,
+};
+use sluice_client::{Clock, Stamp};
+use sluice_sim::dice::Dice;
+use sluice_sim::server::{Call, Change, Server, Setup};
+use sluice_sim::transport::{Answer, Way, Wire};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::workload::{Edit, Limit, Workload};
+
+/// The namespace of all limits and claims.
+pub(crate) const NAMESPACE: &str = "default";
+/// The API server handles one write at a time, and each takes this long.
+const WRITE_TIME: Duration = Duration::from_micros(500);
+
+/// A handle to the simulated cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Cluster(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    started: Instant,
+    latency: Duration,
+    keys: Vec<LimitKey>,
+    changed: Notify,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    server: Server,
+    dice: Dice,
+    busy_until: Instant,
+}
+
+impl Cluster {
+    /// Creates the workload's limits and starts a controller on the current runtime.
+    pub(crate) fn start(workload: &Workload) -> Self {
+        let mut server = Server::new(Setup {
+            guards: true,
+            ..Setup::default()
+        });
+        server.set_namespace(&NAMESPACE.into(), Default::default());
+        let mut keys = Vec::new();
+        for (index, limit) in workload.limits.iter().enumerate() {
+            let (kind, spec) = spec_of(*limit);
+            let name = Workload::name(index);
+            let key = LimitKey::new(kind, NAMESPACE.into(), name.as_str().into());
+            server.create_limit(&key, spec);
+            keys.push(key);
+        }
+        let started = Instant::now();
+        let cluster = Self(Arc::new(Shared {
+            started,
+            latency: workload.latency,
+            keys,
+            changed: Notify::new(),
+            state: Mutex::new(State {
+                server,
+                dice: Dice::new(workload.seed),
+                busy_until: started,
+            }),
+        }));
+        let transport = Wire(cluster.clone());
+        tokio::spawn(async move {
+            let (_stop, stopped) = watch::channel(false);
+            // A controller that exits makes the run miss its deadline.
+            let _ = controller::run(config(), transport, stopped).await;
+        });
+        cluster
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the virtual time since the start of the run.
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.0.started.elapsed()
+    }
+
+    /// Sleeps until this long after the start of the run.
+    pub(crate) fn sleep_until(&self, time: Duration) -> tokio::time::Sleep {
+        sleep_until(self.0.started + time)
+    }
+
+    /// Accesses the server without latency.
+    pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Server) -> T) -> T {
+        let server = &mut self.state().server;
+        server.now = u64::try_from(self.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let length = server.log.len();
+        let result = access(server);
+        if server.log.len() > length {
+            self.0.changed.notify_waiters();
+        }
+        result
+    }
+
+    /// Applies an operator's edit to the limit with this index.
+    pub(crate) fn edit(&self, limit: usize, edit: Edit) {
+        self.with(|server| {
+            server.edit_spec(&self.0.keys[limit], |spec| match edit {
+                Edit::Resize(slots) => spec.capacity = slots.into(),
+                Edit::Pause => spec.mode = Mode::Paused,
+                Edit::Resume => spec.mode = Mode::Active,
+            });
+        });
+    }
+
+    fn latency(&self) -> Duration {
+        let share = self.state().dice.between(30, 100);
+        self.0.latency.mul_f64(share as f64 / 100.0)
+    }
+
+    /// Sends a request. As on a real network, dropping the future does not recall it.
+    pub(crate) async fn request<T: Send + 'static>(
+        &self,
+        is_write: bool,
+        handle: impl FnOnce(&mut Server) -> T + Send + 'static,
+    ) -> T {
+        let cluster = self.clone();
+        let response = tokio::spawn(async move {
+            sleep(cluster.latency()).await;
+            if is_write {
+                sleep_until(cluster.enqueue_write()).await;
+            }
+            let response = cluster.with(handle);
+            sleep(cluster.latency()).await;
+            response
+        });
+        match response.await {
+            Ok(response) => response,
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        }
+    }
+
+    /// Returns when a write that arrives now is applied.
+    fn enqueue_write(&self) -> Instant {
+        let mut state = self.state();
+        state.busy_until = state.busy_until.max(Instant::now()) + WRITE_TIME;
+        state.busy_until
+    }
+
+    /// Streams the changes from now on that `select` maps to an event, each after the network latency.
+    pub(crate) fn changes<T: Send + 'static>(
+        &self,
+        select: impl Fn(&Server, &Change) -> Option<T> + Send + Sync + 'static,
+    ) -> BoxStream<'static, T> {
+        let from = self.state().server.log.len();
+        let start = (self.clone(), select, from);
+        futures::stream::unfold(start, |(cluster, select, mut position)| async move {
+            let (at, event) = loop {
+                let changed = cluster.0.changed.notified();
+                let found = cluster.with(|server| {
+                    server.log[position..].iter().find_map(|entry| {
+                        position += 1;
+                        Some((entry.at, select(server, &entry.change)?))
+                    })
+                });
+                match found {
+                    Some(found) => break found,
+                    None => changed.await,
+                }
+            };
+            let due = Duration::from_micros(at) + cluster.latency();
+            cluster.sleep_until(due).await;
+            Some((event, (cluster, select, position)))
+        })
+        .boxed()
+    }
+}
+
+impl Clock for Cluster {
+    fn now(&self) -> Stamp {
+        Stamp {
+            monotonic: self.elapsed(),
+            wall: self.elapsed(),
+        }
+    }
+}
+
+impl Way for Cluster {
+    async fn ask(&self, call: Call) -> Answer {
+        self.request(call.is_write(), move |server| server.serve(0, &call))
+            .await
+    }
+
+    fn watch(&self, kind: Kind, scope: Option<Name>) -> BoxStream<'static, Watched> {
+        let listed = self.with(|server| server.list(kind, scope.as_ref()));
+        let list = [Watched::Listing]
+            .into_iter()
+            .chain(listed.into_iter().map(Watched::Listed))
+            .chain([Watched::ListEnd]);
+        let changes = self.changes(move |server, change| {
+            sluice_sim::world::shown(server, kind, scope.as_ref(), change)
+        });
+        futures::stream::iter(list).chain(changes).boxed()
+    }
+
+    fn watch_lease(&self) -> BoxStream<'static, LeaseNews> {
+        futures::stream::pending().boxed()
+    }
+
+    fn server_micros(&self) -> u64 {
+        self.with(|server| server.clock().0)
+    }
+}
+
+fn spec_of(limit: Limit) -> (LimitKind, LimitSpec) {
+    let span = |time: Duration| Span::seconds(time.as_secs());
+    match limit {
+        Limit::Lock => (LimitKind::Lock, LimitSpec::new(LOCK_UNITS)),
+        Limit::Slots { slots, lock_delay } => {
+            let mut spec = LimitSpec::new(slots.into());
+            spec.lock_delay = span(lock_delay);
+            (LimitKind::Limit, spec)
+        }
+        Limit::Rate {
+            slots,
+            refill,
+            period,
+        } => {
+            let mut spec = LimitSpec::new(slots.into());
+            spec.decay = Some(Decay {
+                slots: refill,
+                period: span(period),
+            });
+            (LimitKind::Limit, spec)
+        }
+    }
+}
+
+fn config() -> Config {
+    Config {
+        namespaces: Vec::new(),
+        metrics_address: None,
+        health_address: None,
+        priority_max: None,
+        events: false,
+        claims: ClaimOptions::default(),
+        memory: MemoryBounds::default(),
+        guards: vec!["sluice-guard".to_owned()],
+        process: Some("controller".to_owned()),
+        election: None,
+        also_ready: None,
+    }
+}

@@ -1,0 +1,235 @@
+//! Workloads that each verify one guarantee, in addition to the general checks.
+
+use std::time::Duration;
+
+use sluice_workloads::workload::{GiveUp, LEASE, Limit, Process, Step, Task};
+use sluice_workloads::{Options, Outcome, Violation, Workload, check, check_run, run};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn millis(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+fn slots(slots: u32) -> Limit {
+    let lock_delay = Duration::ZERO;
+    Limit::Slots { slots, lock_delay }
+}
+
+fn rate(slots: u32, refill: u32, seconds: u32) -> Limit {
+    Limit::Rate {
+        slots,
+        refill,
+        period: SECOND * seconds,
+    }
+}
+
+fn step(demand: &[(usize, u32)], work: Duration) -> Step {
+    Step {
+        demand: demand.to_vec(),
+        work,
+        ..Step::default()
+    }
+}
+
+fn task(start: Duration, step: Step, times: usize) -> Task {
+    let steps = vec![step; times];
+    Task { start, steps }
+}
+
+fn workload(limits: &[Limit], processes: Vec<Vec<Task>>) -> Workload {
+    let process = |tasks| Process {
+        tasks,
+        ..Process::default()
+    };
+    Workload {
+        latency: millis(5),
+        limits: limits.to_vec(),
+        processes: processes.into_iter().map(process).collect(),
+        ..Workload::default()
+    }
+}
+
+/// Runs a workload without the baseline, which takes long with thousands of claims.
+fn run_checked(workload: &Workload) -> Outcome {
+    let outcome = run(workload, Options::default());
+    check_run(workload, &outcome).unwrap();
+    assert!(outcome.duration.is_some());
+    outcome
+}
+
+fn first_use(outcome: &Outcome, task: (usize, usize)) -> Duration {
+    outcome.uses.iter().find(|it| it.task == task).unwrap().from
+}
+
+#[test]
+fn two_rates_in_one_call_cost_less_than_half_a_write() {
+    // The example in docs/rates.md.
+    let limits = [rate(50, 450, 60), rate(50_000, 900_000, 60)];
+    let calls = task(SECOND, step(&[(0, 1), (1, 700)], Duration::ZERO), 250);
+    let outcome = check(&workload(&limits, vec![vec![calls; 4]]), Options::default()).unwrap();
+    let writes_per_call = outcome.log.len() as f64 / 1_000.0;
+    assert!(writes_per_call < 0.5, "{writes_per_call}");
+    let fastest = SECOND * (1_000 - 50) * 60 / 450;
+    assert!(
+        outcome.duration < Some(fastest.mul_f64(1.1)),
+        "{:?}",
+        outcome.duration
+    );
+}
+
+#[test]
+fn a_rate_stays_fully_used_when_takes_exceed_the_share_of_each_process() {
+    // Each of the 20 processes could hold 2,500 slots.
+    let limits = [rate(1_000, 9_000, 30), rate(50_000, 900_000, 30)];
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut task = || {
+        let mut call = |_| {
+            let most = if random.u8(..4) == 0 { 8_000 } else { 1_500 };
+            step(&[(0, 1), (1, random.u32(100..most))], SECOND)
+        };
+        let steps = (0..10).map(&mut call).collect();
+        Task {
+            start: SECOND,
+            steps,
+        }
+    };
+    let processes = (0..20).map(|_| (0..4).map(|_| task()).collect()).collect();
+    let outcome = run_checked(&workload(&limits, processes));
+    let tokens: u32 = outcome
+        .uses
+        .iter()
+        .filter(|it| it.limit == 1)
+        .map(|it| it.amount)
+        .sum();
+    let ratio = outcome.duration.unwrap().as_secs_f64() / (f64::from(tokens) / 30_000.0);
+    assert!(ratio < 1.25, "{ratio}");
+}
+
+#[test]
+fn processes_that_each_hold_the_parts_of_one_limit_do_not_block_each_other() {
+    let limits = [rate(100, 100, 1), rate(100, 100, 1)];
+    let process = |own| {
+        let mut steps = vec![step(&[(own, 5)], Duration::ZERO); 100];
+        steps.extend(vec![step(&[(0, 5), (1, 5)], Duration::ZERO); 50]);
+        let start = Duration::ZERO;
+        vec![Task { start, steps }; 2]
+    };
+    let crossed = workload(&limits, vec![process(0), process(1)]);
+    check(&crossed, Options::default()).unwrap();
+}
+
+#[test]
+fn a_late_task_with_a_higher_priority_overtakes_a_thousand_others() {
+    for limit in [slots(1), rate(1, 4, 1), rate(100, 10, 1)] {
+        let request = step(&[(0, 1)], millis(100));
+        let low = |priority| Step {
+            priority,
+            ..request.clone()
+        };
+        // Ascending priorities are the worst order for a bounded number of claims.
+        let mut tasks: Vec<Task> = (-1_000..0).map(|it| task(SECOND, low(it), 1)).collect();
+        tasks.push(task(SECOND * 5, request.clone(), 1));
+        let outcome = run_checked(&workload(&[limit], vec![tasks]));
+        let waited = first_use(&outcome, (0, 1_000)) - SECOND * 5;
+        assert!(waited < millis(600), "{limit:?}: {waited:?}");
+    }
+}
+
+#[test]
+fn a_task_is_not_blocked_by_others_that_also_wait_for_a_busy_lock() {
+    // Another process holds 40 locks for a minute. Only the last task's lock is free.
+    let mut limits = vec![slots(100)];
+    limits.extend([Limit::Lock; 41]);
+    let holders = (1..=40).map(|lock| task(Duration::ZERO, step(&[(lock, 1)], SECOND * 60), 1));
+    let waiters = (1..=41).map(|lock| task(SECOND, step(&[(0, 1), (lock, 1)], millis(1)), 1));
+    let workload = workload(&limits, vec![holders.collect(), waiters.collect()]);
+    let outcome = check(&workload, Options::default()).unwrap();
+    assert!(first_use(&outcome, (1, 40)) < SECOND * 15);
+}
+
+#[test]
+fn ten_thousand_waiters_time_out_cheaply_and_do_not_disturb_another_lock() {
+    let waiter = Step {
+        give_up: Some(GiveUp::Timeout(SECOND * 20)),
+        ..step(&[(0, 1)], Duration::ZERO)
+    };
+    let mut tasks = vec![
+        task(Duration::ZERO, step(&[(0, 1)], SECOND * 30), 1),
+        task(SECOND * 2, step(&[(1, 1)], SECOND * 25), 1),
+    ];
+    tasks.extend(vec![task(SECOND, waiter, 1); 10_000]);
+    let outcome = run_checked(&workload(&[slots(1), Limit::Lock], vec![tasks]));
+    assert!(first_use(&outcome, (0, 1)) < SECOND * 2 + millis(100));
+    let on_time = |(_, at): &&(_, Duration)| at.abs_diff(SECOND * 21) < millis(100);
+    assert_eq!(outcome.gave_up.iter().filter(on_time).count(), 10_000);
+    let requests = outcome.reads + outcome.log.len();
+    assert!(requests < 1_000, "{requests}");
+}
+
+#[test]
+fn a_timeout_shorter_than_a_round_trip_fails_only_on_a_full_limit() {
+    let hasty = Step {
+        give_up: Some(GiveUp::Timeout(millis(1))),
+        delay: millis(50),
+        ..step(&[(0, 1)], Duration::ZERO)
+    };
+    for limit in [slots(1), Limit::Lock, rate(10, 1, 60)] {
+        let free = workload(&[limit], vec![vec![task(SECOND, hasty.clone(), 10)]]);
+        assert_eq!(run_checked(&free).gave_up, [], "{limit:?}");
+    }
+    let holder = task(Duration::ZERO, step(&[(0, 1)], SECOND * 5), 1);
+    let full = workload(
+        &[slots(1)],
+        vec![vec![holder], vec![task(SECOND, hasty, 1)]],
+    );
+    let gave_up = run_checked(&full).gave_up;
+    assert!(matches!(gave_up[..], [(_, at)] if at < SECOND + millis(100)));
+}
+
+#[test]
+fn the_pending_claims_of_a_killed_process_do_not_delay_its_host() {
+    let request = step(&[(0, 1)], SECOND * 10);
+    let victims = vec![task(Duration::ZERO, request.clone(), 1); 100];
+    let mut workload = workload(
+        &[slots(1)],
+        vec![victims, vec![task(SECOND * 3, request, 1)]],
+    );
+    workload.processes[0].killed_at = Some(SECOND * 2);
+    let next = first_use(&run_checked(&workload), (1, 0));
+    assert!((LEASE..LEASE + SECOND * 2).contains(&next), "{next:?}");
+}
+
+#[test]
+fn prompt_refunds_are_used_again() {
+    let call = Step {
+        refund_percent: Some(90),
+        ..step(&[(0, 500)], millis(10))
+    };
+    let calls = workload(&[rate(1_000, 100, 1)], vec![vec![task(SECOND, call, 40)]]);
+    // The calls use 2,000 slots. Without the refunds they would take 20,000, in 190 s.
+    assert!(run_checked(&calls).duration < Some(SECOND * 20));
+}
+
+/// Violates the assumption that calls report through `spent` in the order of their takes.
+#[test]
+fn a_refund_out_of_order_can_exceed_the_rate() {
+    let call = |start, slots, work, refund| {
+        let call = Step {
+            refund_percent: Some(refund),
+            ..step(&[(0, slots)], millis(work))
+        };
+        task(SECOND * start, call, 1)
+    };
+    // The second call reports after the third, so its refund is attributed to the slots of the third.
+    let tasks = vec![
+        call(0, 2, 0, 100),
+        call(1, 100, 19_500, 100),
+        call(20, 100, 0, 0),
+        call(21, 100, 0, 0),
+    ];
+    let workload = workload(&[rate(100, 10, 1)], vec![tasks]);
+    let outcome = run(&workload, Options::default());
+    let checked = check_run(&workload, &outcome);
+    assert!(matches!(checked, Err(Violation::Rate(..))), "{checked:?}");
+}

@@ -1,0 +1,92 @@
+//! Runs generated workloads, and shows that the checks can fail. `scenarios` has workloads for single guarantees.
+
+#![cfg(test)]
+
+mod scenarios;
+
+use std::sync::Mutex;
+
+use sluice_client::SeededBug;
+use sluice_sim::crew;
+use sluice_workloads::{Options, Violation, check, generate, run};
+
+/// The number of seeds in `cargo test`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
+const SEEDS: u64 = 60;
+/// Each seeded bug must be found within this many seeds.
+const SEEDS_PER_BUG: u64 = 300;
+
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+#[test]
+fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
+    let first = number("SLUICE_SEED");
+    let count = number("SLUICE_SEEDS").unwrap_or(if first.is_some() { 1 } else { SEEDS });
+    let first = first.unwrap_or(1);
+    let seeds: Vec<u64> = (first..first + count).collect();
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let failures = Mutex::new(Vec::new());
+    crew::each(threads, &seeds, |seed| {
+        let workload = generate(*seed);
+        if let Err(violation) = check(&workload, Options::default()) {
+            let mut failure = format!("SLUICE_SEED={seed}: {violation}");
+            if count == 1 {
+                let history = run(&workload, Options::default()).history();
+                failure = format!("{workload:?}\n{history}\n{failure}");
+            }
+            failures.lock().unwrap().push(failure);
+        }
+    });
+    let failures = failures.into_inner().unwrap();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_seed_replays_exactly() {
+    for seed in 1..=20 {
+        let workload = generate(seed);
+        let [once, twice] = [(); 2].map(|()| run(&workload, Options::default()).history());
+        assert!(once == twice, "seed {seed}");
+    }
+}
+
+/// Returns whether a seed of this kind (the last digit) shows the expected violation.
+fn is_found(bug: SeededBug, kind: u64, expected: fn(&Violation) -> bool) -> bool {
+    let options = Options {
+        bug: Some(bug),
+        ..Options::default()
+    };
+    let mut seeds = (kind..SEEDS_PER_BUG).step_by(10);
+    seeds.any(|seed| check(&generate(seed), options).is_err_and(|it| expected(&it)))
+}
+
+#[test]
+fn finds_slots_in_use_that_are_freed_after_a_kill() {
+    let overlaps = |it: &Violation| matches!(it, Violation::Overlap(..));
+    assert!(is_found(SeededBug::UseNotRecorded, 4, overlaps));
+}
+
+#[test]
+fn finds_credit_that_never_expires() {
+    let exceeds = |it: &Violation| matches!(it, Violation::Rate(..));
+    assert!(is_found(SeededBug::CreditNeverExpires, 8, exceeds));
+}
+
+#[test]
+fn finds_takes_that_pile_up_in_a_blocked_event_loop() {
+    let exceeds = |it: &Violation| matches!(it, Violation::Rate(..));
+    assert!(is_found(SeededBug::LateTakeAccepted, 6, exceeds));
+}
+
+#[test]
+fn finds_pools_that_release_their_grants_for_each_other() {
+    let stalls = |it: &Violation| matches!(it, Violation::Progress(_));
+    assert!(is_found(SeededBug::GrantReleasedUnused, 2, stalls));
+}
+
+#[test]
+fn finds_a_claim_for_each_waiting_task() {
+    let floods = |it: &Violation| matches!(it, Violation::Cost(..));
+    assert!(is_found(SeededBug::UnboundedPendingClaims, 9, floods));
+}
