@@ -1,5 +1,7 @@
 //! What the commands say while no controller is at work: limits and pods still have the last state that one wrote.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
 use super::check::findings;
@@ -46,9 +48,12 @@ async fn every_command_says_first_that_nothing_is_granted() {
     world.delete("a").await;
     let reason = async || shown(&world, "why b")["reason"] == "NoController";
     world.eventually("the Lease to be old", reason).await;
+    // The server's clock has whole seconds, so for one more second a command may still consider the Lease valid.
+    let first_seen = Instant::now();
+    let is_certain = async || first_seen.elapsed() > Duration::from_secs(1);
+    world.eventually("the next second", is_certain).await;
     let why = world.sluice("why b");
     assert!(why.lines().nth(1).unwrap().starts_with(NOTHING), "{why}");
-    // The server's clock tells whole seconds, so one command may see the end of the Lease a second after another.
     let first = format!("note: {NOTHING}");
     for line in ["limits", "queue one", "holders one", "get one"] {
         world
