@@ -5,9 +5,12 @@
 #
 # The policies name the namespace sluice-system. For another one, use the chart: helm template sluice charts/sluice -n NAMESPACE
 #
+# On GKE, remove the RoleBinding sluice-lease-reader from this file, or name your own group in it. GKE can reject a binding to
+# system:authenticated, which there includes every Google account.
+#
 # To uninstall, start all waiting pods and Jobs first. The second command deletes everything, with all limits and locks:
 #
-#   sluice ungate-all --remove-admission-binding sluice-gate --remove-admission-binding sluice-job-gate
+#   sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request
 #   kubectl delete -f install.yaml
 apiVersion: v1
 kind: Namespace
@@ -2042,16 +2045,16 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: sluice
-        app.kubernetes.io/instance: sluice
         app.kubernetes.io/component: controller
+        app.kubernetes.io/instance: sluice
+        app.kubernetes.io/name: sluice
       annotations:
         kubectl.kubernetes.io/default-container: controller
     spec:
       serviceAccountName: sluice
+      terminationGracePeriodSeconds: 30
       automountServiceAccountToken: true
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
         seccompProfile:
@@ -2060,6 +2063,21 @@ spec:
       - name: controller
         image: "replace-with-your-registry.invalid/sluice:0.1.0"
         imagePullPolicy: IfNotPresent
+        env:
+        - name: SLUICE_ADMISSION_POLICIES
+          value: sluice-gate,sluice-attempt,sluice-claim-user,sluice-job-gate,sluice-job-attempt,sluice-request,sluice-template,sluice-guard,sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,sluice-job-request,sluice-job-guard,sluice-job-cage
+        - name: SLUICE_LOG
+          value: info
+        resources:
+          limits:
+            memory: 256Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
         args:
         - controller
         - --log-format
@@ -2077,11 +2095,6 @@ spec:
         - --max-requests-per-namespace=25000
         - --released-claims-seconds=0
         - --reuse-claims=true
-        env:
-        # Admission policies whose absence the controller reports (condition Unguarded).
-        - name: SLUICE_ADMISSION_POLICIES
-          value: "sluice-gate,sluice-attempt,sluice-claim-user,sluice-job-gate,sluice-job-attempt,sluice-request,sluice-template,sluice-guard,sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,sluice-job-request,sluice-job-guard,sluice-job-cage"
-        - {name: SLUICE_LOG, value: "info"}
         ports:
         - {name: metrics, containerPort: 9090}
         - {name: health, containerPort: 8080}
@@ -2092,16 +2105,6 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: health}
           periodSeconds: 5
-        resources:
-          limits:
-            memory: 256Mi
-          requests:
-            cpu: 50m
-            memory: 64Mi
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL]}
       topologySpreadConstraints:
       -
         labelSelector:
@@ -2109,6 +2112,8 @@ spec:
             app.kubernetes.io/component: controller
             app.kubernetes.io/instance: sluice
             app.kubernetes.io/name: sluice
+        matchLabelKeys:
+        - pod-template-hash
         maxSkew: 1
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway

@@ -1,10 +1,16 @@
 # Values of the chart. Every value is listed here with its default; values.schema.json refuses others.
+# null clears a list, a map or an optional value, and is rejected for a value that the chart needs. Tags, labels, annotations,
+# namespaces, arguments and variables may be whole numbers. Quote other numbers: YAML reads 1.0 as 1, and 010 as 8.
+
+# -- For a parent chart that lists this one with `condition: sluice.enabled`.
+enabled: true
 
 # -- Replaces the chart's name in the names of objects.
 nameOverride: ""
 # -- Replaces "<release>-sluice" (or "<release>", if that contains "sluice") in the names of objects.
 fullnameOverride: ""
-# -- Labels for all objects and pods of the release, for clusters that require some.
+# -- Labels for all objects and pods of the release, for clusters that require some. Objects keep the labels that the chart sets,
+# such as app.kubernetes.io/part-of. Changing a selector label (app.kubernetes.io/name, instance, component) is rejected.
 commonLabels: {}
 
 global:
@@ -19,7 +25,7 @@ image:
   # -- Name of the image in the registry. (The whole name, as in registry.example.com/team/sluice, works too and is
   # deprecated.)
   repository: sluice
-  # -- Tag. The default is the chart's appVersion.
+  # -- Tag, optionally with a digest, as in 0.1.0@sha256:.... The default is the chart's appVersion.
   tag: ""
   # -- Digest, as in sha256:.... It is used in place of the tag.
   digest: ""
@@ -37,7 +43,7 @@ crds:
 logLevel: info
 # -- More arguments for the controller (`sluice controller --help` lists them). They replace those that the chart sets.
 extraArgs: []
-# -- More environment variables for the controller, as in [{name: RUST_BACKTRACE, value: "1"}].
+# -- More environment variables for the controller and the uninstall hook, as in [{name: RUST_BACKTRACE, value: "1"}].
 extraEnv: []
 # -- Security context of the controller's pod and of the uninstall hook's. The image runs as user 65532. No user is
 # set here, because OpenShift assigns one.
@@ -69,6 +75,18 @@ controller:
   # as several. Further ones wait until others have gone, with the event TooManyRequests. Of all namespaces together, it
   # keeps as many as the memory limit below allows: about 80,000 with 256 Mi.
   maxRequestsPerNamespace: 25000
+  # -- Port of the liveness and readiness probes.
+  healthPort: 8080
+  # -- How replicas are spread. A constraint without a labelSelector applies to the controller's pods. Unless it sets
+  # matchLabelKeys, it counts the pods of one revision only, so that a rollout separates replicas that share a node.
+  topologySpreadConstraints:
+  - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway}
+
+  # The remaining values of this section also apply to the uninstall hook's pod, except affinity.podAntiAffinity.
+
+  # -- Use the node's network, where API servers cannot reach pod addresses to call the webhook (EKS with an overlay network).
+  # webhook.port, metrics.port and controller.healthPort must be free on the nodes, and each replica needs a separate node.
+  hostNetwork: false
   # -- Requests and limits. 256 Mi is enough for 10,000 waiting pods.
   resources:
     requests: {cpu: 50m, memory: 64Mi}
@@ -78,9 +96,6 @@ controller:
   nodeSelector: {}
   tolerations: []
   affinity: {}
-  # -- How replicas are spread. A constraint without a labelSelector applies to the controller's pods.
-  topologySpreadConstraints:
-  - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway}
   podAnnotations: {}
   podLabels: {}
 
@@ -104,10 +119,10 @@ rbac:
   clusterScopedReads: true
   # -- Who may read the Lease of the controllers, as subjects of a RoleBinding. With it `sluice why`, `sluice limits` and
   # the other commands say at once when no controller leads; without it they may show a limit as full that is not. The
-  # Lease tells the name of the leading pod and when it was last renewed, and nothing about workloads. Name your own
-  # groups instead, or use [] for none.
-  leaseReaders:
-  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:authenticated"}
+  # Lease tells the name of the leading pod and when it was last renewed, and nothing about workloads. auto is the group
+  # system:authenticated, except on GKE, where it is no one: there the group includes every Google account. List your own
+  # subjects instead, as in [{kind: Group, name: developers}], or use [] for none.
+  leaseReaders: auto
   # -- For OpenShift: let the controller `use` all security context constraints. OpenShift checks a pod again when its
   # gate is removed. It accepts it if the pod's ServiceAccount may use the constraint that the pod needs, so most
   # clusters do not need this value. Without it, pods that only their creator's rights admitted (an administrator's pods
@@ -130,8 +145,15 @@ admission:
   # sluice.dev/managed: "true". Until then others may get their slots.
   excludedNamespaces: [kube-system]
 
+webhook:
+  # -- Port on which the controller serves the admission webhook, if it is used (admission.policy). Private GKE clusters allow
+  # 10250 by default. The kubelet uses that port on EKS Fargate and with controller.hostNetwork: choose another there.
+  port: 10250
+
 metrics:
-  # -- Create a Service for port 9090, path /metrics.
+  # -- Port on which the controller serves metrics.
+  port: 9090
+  # -- Create a Service for the metrics: port 9090, path /metrics.
   service: true
   # -- Create a ServiceMonitor for that Service. Needs the Prometheus operator.
   serviceMonitor: false
@@ -159,8 +181,8 @@ flowSchema:
   matchingPrecedence: 1000
 
 cleanup:
-  # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers. With
-  # false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
+  # -- On `helm uninstall`, stop gating new pods, let all waiting pods start, and remove Sluice's finalizers and Lease.
+  # With false, waiting pods keep waiting until you run `sluice ungate-all` or install Sluice again.
   ungateOnUninstall: true
   # -- Most pods that an uninstall may start at once. If more are waiting, `helm uninstall` fails and changes
   # nothing. To start them all, run `sluice ungate-all` and then `helm uninstall` again. To go on using Sluice, run

@@ -4,9 +4,10 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Name of the release's objects; short enough for every suffix below. */}}
+{{/* Name of the release's objects; short enough for every suffix below. The name of a subchart is its alias, which may contain
+characters that object names cannot. */}}
 {{- define "sluice.fullname" -}}
-{{- $name := include "sluice.name" . -}}
+{{- $name := include "sluice.name" . | lower | replace "_" "-" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 40 | trimSuffix "-" -}}
 {{- else if contains $name .Release.Name -}}
@@ -17,20 +18,29 @@
 {{- end -}}
 
 {{- define "sluice.selectorLabels" -}}
-app.kubernetes.io/name: {{ include "sluice.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ include "sluice.name" . | toYaml }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 app.kubernetes.io/component: controller
 {{- end -}}
 
-{{- define "sluice.labels" -}}
-app.kubernetes.io/name: {{ include "sluice.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{/* The labels that the chart sets on every object. `sluice` and the runbook find objects by them. */}}
+{{- define "sluice.ownLabels" -}}
+app.kubernetes.io/name: {{ include "sluice.name" . | toYaml }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/part-of: sluice
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
+{{- end -}}
+
+{{/* The labels of an object: the chart's own, and those of commonLabels with other keys. */}}
+{{- define "sluice.labels" -}}
+{{- $own := include "sluice.ownLabels" . -}}
+{{- $own }}
+{{- range $key, $value := include "sluice.stringMap" (list .Values.commonLabels) | fromJson }}
+{{- if not (or (hasKey (fromYaml $own) $key) (eq $key "app.kubernetes.io/component")) }}
+{{ toYaml $key }}: {{ quote $value }}
+{{- end }}
 {{- end }}
 {{- end -}}
 
@@ -72,7 +82,7 @@ their own (--use-service-account-credentials) these controllers share one user. 
 {{/* The image. A registry is required: without one, container runtimes would ask a public registry for "sluice", which is
 an image of someone else. */}}
 {{- define "sluice.image" -}}
-{{- $registry := default .Values.image.registry .Values.global.imageRegistry -}}
+{{- $registry := default .Values.image.registry (.Values.global).imageRegistry -}}
 {{- $name := .Values.image.repository -}}
 {{- if not (include "sluice.namesRegistry" .) -}}
 {{- $registry = required "image.registry is not set: name the registry that has Sluice's image, for example --set image.registry=registry.example.com/team" $registry -}}
@@ -81,7 +91,7 @@ an image of someone else. */}}
 {{- if .Values.image.digest -}}
 {{ $name }}@{{ .Values.image.digest }}
 {{- else -}}
-{{ $name }}:{{ default .Chart.AppVersion .Values.image.tag }}
+{{ $name }}:{{ include "sluice.string" .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 {{- end -}}
 
@@ -89,7 +99,7 @@ an image of someone else. */}}
 a mirror that has images under their full names.) */}}
 {{- define "sluice.namesRegistry" -}}
 {{- $host := .Values.image.repository | splitList "/" | first -}}
-{{- $registry := default .Values.image.registry .Values.global.imageRegistry | splitList "/" | first -}}
+{{- $registry := default .Values.image.registry (.Values.global).imageRegistry | default "" | splitList "/" | first -}}
 {{- if and (contains "/" .Values.image.repository) (regexMatch "[.:]|^localhost$" $host) (has $registry (list "" $host)) -}}
 true
 {{- end -}}
@@ -99,7 +109,7 @@ true
 objects with a name. */}}
 {{- define "sluice.imagePullSecrets" -}}
 {{- $secrets := list -}}
-{{- range concat .Values.imagePullSecrets .Values.global.imagePullSecrets -}}
+{{- range concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) -}}
 {{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) -}}
 {{- end -}}
 {{- with $secrets -}}
@@ -128,6 +138,29 @@ webhook
 {{- end -}}
 {{- end -}}
 
+{{/* The bindings that the uninstall hook deletes, as a JSON list: those that add the gate, and those that require it. */}}
+{{- define "sluice.gatingBindings" -}}
+{{- $names := list -}}
+{{- if include "sluice.mutates" . -}}
+{{- range concat (list "gate" "job-gate") (.Values.admission.guards | ternary (list "request" "job-request") list) -}}
+{{- $names = append $names (printf "%s-%s" (include "sluice.fullname" $) .) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $names -}}
+{{- end -}}
+
+{{/* The subjects that may read the Lease, as a JSON list. GKE can reject bindings to system:authenticated, which there includes
+every Google account. Some tools pass the version without its suffix, so GKE is also recognised by an API group. */}}
+{{- define "sluice.leaseReaders" -}}
+{{- if ne (toString .Values.rbac.leaseReaders) "auto" -}}
+{{- .Values.rbac.leaseReaders | default list | toJson -}}
+{{- else if or (contains "-gke" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "networking.gke.io/v1") -}}
+[]
+{{- else -}}
+[{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:authenticated"}]
+{{- end -}}
+{{- end -}}
+
 {{/* The admission policies without which pods may run without slots, or records be edited; none if nobody may look. */}}
 {{- define "sluice.policies" -}}
 {{- if .Values.rbac.clusterScopedReads -}}
@@ -146,10 +179,10 @@ webhook
 API server writes; never by a label that tenants can write. */}}
 {{- define "sluice.policyNamespaces" -}}
 {{- $expressions := list -}}
-{{- with .Values.controller.namespaces -}}
+{{- with include "sluice.strings" .Values.controller.namespaces | fromJsonArray -}}
 {{- $expressions = append $expressions (dict "key" "kubernetes.io/metadata.name" "operator" "In" "values" .) -}}
 {{- end -}}
-{{- with .Values.admission.excludedNamespaces -}}
+{{- with include "sluice.strings" .Values.admission.excludedNamespaces | fromJsonArray -}}
 {{- $expressions = append $expressions (dict "key" "kubernetes.io/metadata.name" "operator" "NotIn" "values" .) -}}
 {{- end -}}
 {{- if $expressions -}}
@@ -164,10 +197,10 @@ namespaceSelector: {}
 whatever kind, and conditions only for the kinds of the policy. So policies have no namespaceSelector. */}}
 {{- define "sluice.serves" -}}
 {{- $conditions := list -}}
-{{- with .Values.controller.namespaces -}}
+{{- with include "sluice.strings" .Values.controller.namespaces | fromJsonArray -}}
 {{- $conditions = append $conditions (printf "request.namespace in ['%s']" (join "', '" .)) -}}
 {{- end -}}
-{{- with .Values.admission.excludedNamespaces -}}
+{{- with include "sluice.strings" .Values.admission.excludedNamespaces | fromJsonArray -}}
 {{- $conditions = append $conditions (printf "!(request.namespace in ['%s'])" (join "', '" .)) -}}
 {{- end -}}
 {{- $conditions | join " && " | default "true" -}}
@@ -202,13 +235,14 @@ capabilities: {drop: [ALL]}
 {{/* What the controller logs, as src/cli/controller/log.rs reads it: each entry makes sense, and one is about this program.
 The schema of the values would answer a typing error with these patterns. */}}
 {{- define "sluice.logLevel" -}}
+{{- $value := include "sluice.string" .Values.logLevel -}}
 {{- $level := `(?i:off|error|warn|info|debug|trace|[0-5])` -}}
 {{- $ours := `(sluice|kube|tower|hyper|rustls|mio)[a-z0-9_:]*` -}}
 {{- $entry := printf `(%s|%s|[-:a-zA-Z0-9_]+=%s?|[-:a-zA-Z0-9_]*\[[^,]+)? *` $level $ours $level -}}
-{{- $all := regexMatch (printf `^ *%s(, *%s)*$` $entry $entry) .Values.logLevel -}}
-{{- $some := regexMatch (printf `(^|,) *(%s *(,|$)|%s|[-:a-zA-Z0-9_]*\[)` $level $ours) .Values.logLevel -}}
+{{- $all := regexMatch (printf `^ *%s(, *%s)*$` $entry $entry) $value -}}
+{{- $some := regexMatch (printf `(^|,) *(%s *(,|$)|%s|[-:a-zA-Z0-9_]*\[)` $level $ours) $value -}}
 {{- if not (and $all $some) -}}
-{{- fail (printf "logLevel: %q means nothing to the controller; write off, error, warn, info, debug or trace, or levels by module as in info,sluice=debug" .Values.logLevel) -}}
+{{- fail (printf "logLevel: %q means nothing to the controller; write off, error, warn, info, debug or trace, or levels by module as in info,sluice=debug" $value) -}}
 {{- end -}}
-{{- .Values.logLevel -}}
+{{- $value -}}
 {{- end -}}

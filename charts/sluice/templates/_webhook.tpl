@@ -11,7 +11,7 @@
 
 {{/* Private clusters of GKE let API servers reach 443 and 10250 on nodes, and nothing else. */}}
 {{- define "sluice.webhook.port" -}}
-10250
+{{- (.Values.webhook).port | default 10250 | int -}}
 {{- end -}}
 
 {{/* Arguments of the controller. */}}

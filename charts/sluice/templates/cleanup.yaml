@@ -1,6 +1,8 @@
 {{- if .Values.cleanup.ungateOnUninstall }}
 {{- $name := include "sluice.cleanupName" . }}
 {{- $labels := include "sluice.labels" . }}
+{{- $bindings := include "sluice.gatingBindings" . | fromJsonArray }}
+{{- $pod := dict "root" . "component" "cleanup" "container" "ungate-all" }}
 {{- $first := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-weight" "-10" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 # Runs before anything of the release is deleted: no new pod is gated from then on, and every waiting pod is let go. It
 # changes nothing and fails, and with it the uninstall, when more pods wait than may start at once.
@@ -9,17 +11,17 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
   annotations: {{- toYaml $first | nindent 4 }}
 automountServiceAccountToken: false
-{{- range .Values.controller.namespaces }}
+{{- range include "sluice.strings" .Values.controller.namespaces | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
   annotations: {{- toYaml $first | nindent 4 }}
 rules: {{- include "sluice.cleanupRules" $ | nindent 0 }}
@@ -28,12 +30,12 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
   annotations: {{- toYaml $first | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
-- {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
+- {kind: ServiceAccount, name: {{ $name }}, namespace: {{ toYaml $.Release.Namespace }}}
 {{- end }}
 {{- if or (not .Values.controller.namespaces) (include "sluice.mutates" .) }}
 ---
@@ -50,8 +52,8 @@ rules:
 {{- if include "sluice.mutates" . }}
 - apiGroups: [admissionregistration.k8s.io]
   # Whichever of them there is.
-  resources: [mutatingadmissionpolicybindings, mutatingwebhookconfigurations]
-  resourceNames: [{{ include "sluice.fullname" . }}-gate, {{ include "sluice.fullname" . }}-job-gate]
+  resources: [mutatingadmissionpolicybindings, mutatingwebhookconfigurations, validatingadmissionpolicybindings]
+  resourceNames: {{ toJson $bindings }}
   verbs: [delete]
 {{- end }}
 ---
@@ -63,14 +65,14 @@ metadata:
   annotations: {{- toYaml $first | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
 subjects:
-- {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+- {kind: ServiceAccount, name: {{ $name }}, namespace: {{ toYaml .Release.Namespace }}}
 {{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
@@ -85,49 +87,40 @@ spec:
     # Refused, because too many pods wait: another attempt would be refused as well.
     - {action: FailJob, onExitCodes: {containerName: ungate-all, operator: In, values: [123]}}
   activeDeadlineSeconds: {{ .Values.cleanup.deadlineSeconds }}
+  # Not the delete policy hook-failed: older versions of Helm do not print the log, which explains the failure.
+  ttlSecondsAfterFinished: 300
   template:
-    metadata:
-      labels:
-        app.kubernetes.io/name: {{ include "sluice.name" . }}
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        app.kubernetes.io/component: cleanup
-        {{- with .Values.commonLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+    metadata: {{- include "sluice.pod.metadata" $pod | nindent 6 }}
     spec:
       serviceAccountName: {{ $name }}
-      automountServiceAccountToken: true
-      enableServiceLinks: false
       restartPolicy: Never
-      {{- with include "sluice.imagePullSecrets" . }}
-      {{- . | nindent 6 }}
-      {{- end }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- include "sluice.pod.spec" $pod | nindent 6 }}
       containers:
       - name: ungate-all
-        image: {{ include "sluice.image" . | quote }}
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        {{- include "sluice.pod.container" (dict "root" . "env" list) | nindent 8 }}
         args:
         - ungate-all
         - --at-most={{ .Values.cleanup.maxWaitingPods | int64 }}
-        {{- if include "sluice.mutates" . }}
+        {{- range $bindings }}
         - --remove-admission-binding
-        - {{ include "sluice.fullname" . }}-gate
-        - --remove-admission-binding
-        - {{ include "sluice.fullname" . }}-job-gate
+        - {{ . }}
         {{- end }}
-        {{- with .Values.controller.namespaces }}
+        {{- with include "sluice.namespaces" . }}
         - --namespaces
-        - {{ join "," . | quote }}
+        - {{ quote . }}
         {{- end }}
-        resources:
-          requests: {cpu: 10m, memory: 32Mi}
-          limits: {memory: 128Mi}
-        securityContext: {{- include "sluice.containerSecurityContext" . | nindent 10 }}
-      {{- with .Values.controller.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.controller.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+{{- if .Values.rbac.create }}
+---
+# Deletes the Lease, which the controllers create and Helm does not own: Helm replaces it with this hook, then deletes the
+# hook. By then the controllers have lost their Role, so they cannot create it again.
+apiVersion: coordination.k8s.io/v1
+kind: Lease
+metadata:
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-delete
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end }}
 {{- end }}

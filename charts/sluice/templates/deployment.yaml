@@ -1,8 +1,16 @@
+{{- include "sluice.validate" . -}}
+{{- $pod := dict "root" . "component" "controller" "container" "controller" -}}
+{{- /* SLUICE_ADMISSION_POLICIES: the policies whose absence the controller reports (condition Unguarded). */ -}}
+{{- $env := list (dict "name" "SLUICE_ADMISSION_POLICIES" "value" (include "sluice.policies" .)) (dict "name" "SLUICE_LOG" "value" (include "sluice.logLevel" .)) -}}
+{{- if .Values.controller.hostNetwork -}}
+{{- /* The Lease names the leader by HOSTNAME, which on the host network is the node's name. */ -}}
+{{- $env = append $env (dict "name" "HOSTNAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "sluice.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "sluice.labels" . | nindent 4 }}
     app.kubernetes.io/component: controller
@@ -11,57 +19,39 @@ spec:
   replicas: {{ .Values.controller.replicas }}
   strategy:
     type: RollingUpdate
+    {{- if .Values.controller.hostNetwork }}
+    # Two replicas cannot share a node's ports, so an additional pod might never be scheduled.
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+    {{- else }}
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+    {{- end }}
   selector:
     matchLabels: {{- include "sluice.selectorLabels" . | nindent 6 }}
   template:
-    metadata:
-      labels:
-        {{- include "sluice.selectorLabels" . | nindent 8 }}
-        {{- with merge (deepCopy .Values.controller.podLabels) .Values.commonLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      annotations:
-        kubectl.kubernetes.io/default-container: controller
-        {{- if .Values.rbac.openshift }}
-        # The account may use every constraint (see _rbac.tpl); its own pods need the strictest one.
-        openshift.io/required-scc: restricted-v2
-        {{- end }}
-        {{- with .Values.controller.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+    metadata: {{- include "sluice.pod.metadata" $pod | nindent 6 }}
     spec:
-      serviceAccountName: {{ include "sluice.serviceAccountName" . }}
-      automountServiceAccountToken: true
-      enableServiceLinks: false
+      serviceAccountName: {{ include "sluice.serviceAccountName" . | toYaml }}
       terminationGracePeriodSeconds: 30
-      {{- with .Values.controller.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      {{- with include "sluice.imagePullSecrets" . }}
-      {{- . | nindent 6 }}
-      {{- end }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- include "sluice.pod.spec" $pod | nindent 6 }}
       containers:
       - name: controller
-        image: {{ include "sluice.image" . | quote }}
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        {{- include "sluice.pod.container" (dict "root" . "env" $env) | nindent 8 }}
         args:
         - controller
         - --log-format
         - json
         # Every family that the node has: with IPv4 alone it would be out of reach on IPv6 clusters.
         - --metrics-addr
-        - "[::]:9090"
+        - "[::]:{{ include "sluice.metricsPort" . }}"
         - --health-addr
-        - "[::]:8080"
+        - "[::]:{{ include "sluice.healthPort" . }}"
         - --lease-namespace
-        - {{ .Release.Namespace }}
+        - {{ toYaml .Release.Namespace }}
         - --lease-name
-        - {{ include "sluice.fullname" . }}
-        {{- with .Values.controller.namespaces }}
+        - {{ include "sluice.fullname" . | toYaml }}
+        {{- with include "sluice.namespaces" . }}
         - --namespaces
-        - {{ join "," . | quote }}
+        - {{ quote . }}
         {{- end }}
         {{- if not (kindIs "invalid" .Values.controller.maxPriority) }}
         - --max-priority={{ .Values.controller.maxPriority | int64 }}
@@ -73,20 +63,12 @@ spec:
         {{- if eq (include "sluice.mutates" .) "webhook" }}
         {{- include "sluice.webhook.arguments" . | nindent 8 }}
         {{- end }}
-        {{- with .Values.extraArgs }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-        env:
-        # Admission policies whose absence the controller reports (condition Unguarded).
-        - name: SLUICE_ADMISSION_POLICIES
-          value: {{ include "sluice.policies" . | quote }}
-        - {name: SLUICE_LOG, value: {{ include "sluice.logLevel" . | quote }}}
-        {{- with .Values.extraEnv }}
+        {{- with include "sluice.strings" .Values.extraArgs | fromJsonArray }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
         ports:
-        - {name: metrics, containerPort: 9090}
-        - {name: health, containerPort: 8080}
+        - {name: metrics, containerPort: {{ include "sluice.metricsPort" . }}}
+        - {name: health, containerPort: {{ include "sluice.healthPort" . }}}
         {{- if eq (include "sluice.mutates" .) "webhook" }}
         - {name: webhook, containerPort: {{ include "sluice.webhook.port" . }}}
         {{- end }}
@@ -97,21 +79,17 @@ spec:
         readinessProbe:
           httpGet: {path: /readyz, port: health}
           periodSeconds: 5
-        resources: {{- toYaml .Values.controller.resources | nindent 10 }}
-        securityContext: {{- include "sluice.containerSecurityContext" . | nindent 10 }}
       {{- with .Values.controller.topologySpreadConstraints }}
       topologySpreadConstraints:
       {{- range . }}
-      {{- $own := dict "labelSelector" (dict "matchLabels" (include "sluice.selectorLabels" $ | fromYaml)) }}
-      - {{- merge (deepCopy .) $own | toYaml | nindent 8 }}
+      {{- $constraint := deepCopy . }}
+      {{- if not .labelSelector }}
+      {{- $_ := set $constraint "labelSelector" (dict "matchLabels" (include "sluice.selectorLabels" $ | fromYaml)) }}
       {{- end }}
+      {{- /* If the previous ReplicaSet's pods counted too, a rollout would move replicas that share a node together. */}}
+      {{- if not (or (hasKey . "matchLabelKeys") (contains "pod-template-hash" (toJson .labelSelector))) }}
+      {{- $_ := set $constraint "matchLabelKeys" (list "pod-template-hash") }}
       {{- end }}
-      {{- with .Values.controller.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
+      - {{- toYaml $constraint | nindent 8 }}
       {{- end }}
-      {{- with .Values.controller.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.controller.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
       {{- end }}

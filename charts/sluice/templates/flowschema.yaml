@@ -4,18 +4,18 @@
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:
-  name: {{ include "sluice.fullname" . }}
+  name: {{ include "sluice.fullname" . | toYaml }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
-  priorityLevelConfiguration: {name: {{ .Values.flowSchema.priorityLevel }}}
+  priorityLevelConfiguration: {name: {{ toYaml .Values.flowSchema.priorityLevel }}}
   # Before "service-accounts" (9000), after what the cluster itself needs (up to 900).
   matchingPrecedence: {{ .Values.flowSchema.matchingPrecedence }}
   rules:
   - subjects:
     - kind: ServiceAccount
       serviceAccount:
-        name: {{ include "sluice.serviceAccountName" . }}
-        namespace: {{ .Release.Namespace }}
+        name: {{ include "sluice.serviceAccountName" . | toYaml }}
+        namespace: {{ toYaml .Release.Namespace }}
     resourceRules:
     - apiGroups: [sluice.dev]
       resources: [concurrencylimits, concurrencylimits/status, locks, locks/status, slotclaims, slotclaims/status]
@@ -36,5 +36,5 @@ spec:
     - apiGroups: [coordination.k8s.io]
       resources: [leases]
       verbs: [get, list, watch, create, update]
-      namespaces: [{{ .Release.Namespace }}]
+      namespaces: [{{ toYaml .Release.Namespace }}]
 {{- end }}

@@ -5,14 +5,14 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "sluice.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   podSelector:
     matchLabels:
-      app.kubernetes.io/name: {{ include "sluice.name" . }}
-      app.kubernetes.io/instance: {{ .Release.Name }}
+      app.kubernetes.io/name: {{ include "sluice.name" . | toYaml }}
+      app.kubernetes.io/instance: {{ toYaml .Release.Name }}
   policyTypes: [Ingress, Egress]
   ingress:
   - ports:

@@ -3,8 +3,8 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "sluice.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

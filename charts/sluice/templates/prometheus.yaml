@@ -1,16 +1,16 @@
-{{- $labels := merge (deepCopy .Values.metrics.operatorLabels) (include "sluice.labels" . | fromYaml) }}
+{{- $labels := include "sluice.stringMap" (list (include "sluice.labels" . | fromYaml) .Values.metrics.operatorLabels) | fromJson }}
 {{- if .Values.metrics.serviceMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "sluice.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   selector:
     matchLabels:
-      app.kubernetes.io/name: {{ include "sluice.name" . }}
-      app.kubernetes.io/instance: {{ .Release.Name }}
+      app.kubernetes.io/name: {{ include "sluice.name" . | toYaml }}
+      app.kubernetes.io/instance: {{ toYaml .Release.Name }}
   endpoints:
   # Our label "namespace" is that of the limit, not that of the controller.
   - {port: metrics, honorLabels: true}
@@ -20,8 +20,8 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ include "sluice.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.fullname" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
 {{- $runbook := "https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md" }}
 spec: {{- .Files.Get "files/alerts.yaml" | replace $runbook (.Values.metrics.runbookUrl | default $runbook) | nindent 2 }}
@@ -32,7 +32,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "sluice.fullname" . }}-dashboard
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- merge (dict "grafana_dashboard" "1") (include "sluice.labels" . | fromYaml) | toYaml | nindent 4 }}
 data:
   sluice.json: {{ .Files.Get "files/dashboard.json" | toJson }}

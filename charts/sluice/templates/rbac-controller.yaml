@@ -2,26 +2,26 @@
 {{- $fullname := include "sluice.fullname" . }}
 {{- $labels := include "sluice.labels" . }}
 {{- if .Values.controller.namespaces }}
-{{- range .Values.controller.namespaces }}
+{{- range include "sluice.strings" .Values.controller.namespaces | fromJsonArray }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ $fullname }}
-  namespace: {{ . }}
+  name: {{ toYaml $fullname }}
+  namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
 rules: {{- include "sluice.controllerRules" $ | nindent 0 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ $fullname }}
-  namespace: {{ . }}
+  name: {{ toYaml $fullname }}
+  namespace: {{ toYaml . }}
   labels: {{- $labels | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $fullname }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ toYaml $fullname }}}
 subjects:
 - kind: ServiceAccount
-  name: {{ include "sluice.serviceAccountName" $ }}
-  namespace: {{ $.Release.Namespace }}
+  name: {{ include "sluice.serviceAccountName" $ | toYaml }}
+  namespace: {{ toYaml $.Release.Namespace }}
 ---
 {{- end }}
 {{- end }}
@@ -29,7 +29,7 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ $fullname }}
+  name: {{ toYaml $fullname }}
   labels: {{- $labels | nindent 4 }}
 rules:
 {{- if not .Values.controller.namespaces }}
@@ -62,12 +62,12 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ $fullname }}
+  name: {{ toYaml $fullname }}
   labels: {{- $labels | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $fullname }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ toYaml $fullname }}}
 subjects:
 - kind: ServiceAccount
-  name: {{ include "sluice.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.serviceAccountName" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
 {{- end }}
 {{- end }}

@@ -5,7 +5,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "sluice.fullname" . }}-lease
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 rules:
 - apiGroups: [coordination.k8s.io]
@@ -13,7 +13,7 @@ rules:
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  resourceNames: [{{ include "sluice.fullname" . }}]
+  resourceNames: [{{ include "sluice.fullname" . | toYaml }}]
   verbs: [get, list, watch, update]
 # Events on the Lease say which controller leads, and since which term.
 - apiGroups: [events.k8s.io]
@@ -24,11 +24,11 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "sluice.fullname" . }}-lease
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "sluice.fullname" . }}-lease}
 subjects:
 - kind: ServiceAccount
-  name: {{ include "sluice.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.serviceAccountName" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
 {{- end }}

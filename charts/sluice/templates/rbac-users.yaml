@@ -68,20 +68,20 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "sluice.fullname" . }}-lease-reader
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  resourceNames: [{{ include "sluice.fullname" . }}]
+  resourceNames: [{{ include "sluice.fullname" . | toYaml }}]
   verbs: [get]
-{{- with .Values.rbac.leaseReaders }}
+{{- with include "sluice.leaseReaders" . | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "sluice.fullname" $ }}-lease-reader
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ toYaml $.Release.Namespace }}
   labels: {{- include "sluice.labels" $ | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "sluice.fullname" $ }}-lease-reader}
 subjects: {{- toYaml . | nindent 0 }}

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "sluice.fullname" . }}-metrics
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   selector: {{- include "sluice.selectorLabels" . | nindent 4 }}

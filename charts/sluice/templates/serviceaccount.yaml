@@ -2,10 +2,10 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "sluice.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.serviceAccountName" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- include "sluice.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
+  {{- with include "sluice.stringMap" (list .Values.serviceAccount.annotations) | fromJson }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false

@@ -25,7 +25,7 @@ webhooks:
 {{- $policy := (splitList "\n---\n" $file | first | fromYaml).spec }}
 - name: {{ $name }}.sluice.dev
   clientConfig:
-    service: {name: {{ $service }}, namespace: {{ $.Release.Namespace }}, path: /{{ $name }}, port: 443}
+    service: {name: {{ $service }}, namespace: {{ toYaml $.Release.Namespace }}, path: /{{ $name }}, port: 443}
   failurePolicy: {{ $policy.failurePolicy }}
   reinvocationPolicy: {{ $policy.reinvocationPolicy }}
   sideEffects: None
@@ -41,7 +41,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $service }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
 spec:
   selector: {{- include "sluice.selectorLabels" . | nindent 4 }}
@@ -69,8 +69,8 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $service }}}
 subjects:
 - kind: ServiceAccount
-  name: {{ include "sluice.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "sluice.serviceAccountName" . | toYaml }}
+  namespace: {{ toYaml .Release.Namespace }}
 {{- end }}
 {{- if .Values.admission.guards }}
 ---
