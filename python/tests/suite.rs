@@ -8,7 +8,6 @@ mod cluster;
 mod environment;
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -32,6 +31,11 @@ fn pytest(requirements: &str) -> Command {
         .env("PYTHONDONTWRITEBYTECODE", "1")
         // Else this folder would be looked in first, where the package lacks its library.
         .env("PYTHONSAFEPATH", "1")
+        // `tests/run` installs CPython's `test` package there if the interpreter lacks it.
+        .env(
+            "SLUICE_TEST_TOOLS",
+            sluice_testenv::assets::tools().unwrap(),
+        )
         // No test finds a cluster of the person who runs it.
         .env("KUBECONFIG", "/nonexistent");
     pytest
@@ -40,10 +44,6 @@ fn pytest(requirements: &str) -> Command {
 fn show(output: &std::process::Output) {
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{}", text.lines().last().unwrap_or_default());
-    // Written directly, because the test harness hides the output of `eprintln!` for a test that passes.
-    for line in text.lines().filter(|line| line.contains("NOT TESTED")) {
-        writeln!(std::io::stderr(), "warning: {line}").unwrap();
-    }
 }
 
 #[test]

@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+import importlib
 import itertools
+import os
+import sys
 import threading
 import unittest
+from types import ModuleType
 from typing import Any
 
 import pytest
 
 import sluice
 
-lock_tests = pytest.importorskip(
-    "test.lock_tests",
-    reason="NOT TESTED: sluice.lock against CPython's test.lock_tests, which this interpreter lacks; "
-    "install it (Debian and Ubuntu: libpython3-testsuite), or set PYTHON to another interpreter",
-)
+
+def import_lock_tests() -> ModuleType:
+    """Imports `test.lock_tests`, from the copy that `tests/run` installs if the interpreter has none."""
+    if tools := os.environ.get("SLUICE_TEST_TOOLS"):
+        sys.path.insert(0, f"{tools}/python{sys.version_info.major}.{sys.version_info.minor}")
+    try:
+        return importlib.import_module("test.lock_tests")
+    except ImportError as error:
+        pytest.fail(f"cannot import CPython's test.lock_tests: {error}; run tests/run once", pytrace=False)
+
+
+lock_tests = import_lock_tests()
 
 INAPPLICABLE = {
     # CPython's internals.

@@ -7,13 +7,13 @@ use serde_json::json;
 
 use super::holder_of;
 use super::run::{lives, send};
-use crate::support::tools::ended;
+use crate::support::tools::{ended, require_pid_namespaces, search_path};
 use crate::support::{SLUICE, World};
 
 /// A script that finds `sluice` in its path, and the namespace in $NS.
 pub(super) fn script(world: &World, text: &str) -> Command {
     let folder = SLUICE.parent().unwrap();
-    let path = std::env::var("PATH").unwrap();
+    let path = search_path().into_string().unwrap();
     let mut bash = Command::new("bash");
     bash.args(["-c", text])
         .env("PATH", format!("{}:{path}", folder.display()))
@@ -144,6 +144,7 @@ async fn a_script_whose_keeper_is_killed_gets_sigterm() {
 /// The script is process 1 of the container, and the kernel drops signals to process 1 that it does not handle.
 #[tokio::test]
 async fn the_main_script_of_a_container_acquires() {
+    require_pid_namespaces();
     let world = World::with_limit("cli-acquire-container", "gpu", 1).await;
     let text = r#"
         box="unshare --pid --fork --mount-proc --kill-child"

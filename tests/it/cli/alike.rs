@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use futures::{StreamExt as _, stream};
 
+use crate::support::tools::{require_pid_namespaces, search_path, tool};
 use crate::support::{SLUICE, World, repository};
 
 /// Situations that are tried at the same time. They mostly sleep.
@@ -28,6 +29,7 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
         .arg(file)
         .arg(name)
         .env("RUN", run)
+        .env("PATH", search_path())
         .env("KUBECONFIG", kubeconfig)
         .current_dir(folder.path())
         .stdin(Stdio::null())
@@ -40,6 +42,18 @@ fn observed(name: &str, run: &str, kubeconfig: &std::path::Path) -> String {
 
 #[tokio::test]
 async fn a_command_behaves_the_same_with_and_without_sluice() {
+    // Without one of these a situation fails the same way with and without `sluice`, which would count as a pass.
+    require_pid_namespaces();
+    for (program, package) in [
+        ("less", "less"),
+        ("make", "make"),
+        ("pgrep", "procps"),
+        ("ps", "procps"),
+        ("python3", "python3"),
+        ("setsid", "util-linux"),
+    ] {
+        tool(program, package);
+    }
     let world = World::with_limit("cli-alike", "many", 100).await;
     let run = format!(
         "{} run -q --slots many -n {} --",

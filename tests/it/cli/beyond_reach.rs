@@ -1,30 +1,47 @@
 //! A command that runs as another user, as with `sudo`: `sluice` cannot stop it, and has to say so.
 //!
-//! Another user may start these tests with or without `sudo`. Root needs none, so there `sluice` gives up the right to
-//! signal other users, and `setpriv` takes the place of `sudo`.
+//! As root, `sluice` drops the capability to signal other users, and `setpriv` replaces `sudo`. An unprivileged user
+//! cannot start a process as someone else, so `beyond_reach.c` makes `kill` fail as the kernel would.
 
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::holder_of;
 use super::run::{Running, UNTIL_GO, lives, under};
-use crate::support::World;
+use crate::support::tools::ended;
+use crate::support::{World, repository};
 
 /// Longest time from the loss of the slots until `sluice` would have killed the command.
 const GRACE: Duration = Duration::from_secs(6);
+
+/// Compiles `beyond_reach.c` into `directory`, and returns a command prefix that preloads it.
+fn preload_prefix(directory: &Path) -> String {
+    let library = directory.join("beyond_reach.so");
+    let mut cc = Command::new("cc");
+    cc.args(["-shared", "-fPIC", "-o"]).arg(&library);
+    let (code, _, stderr) = ended(cc.arg(repository().join("tests/it/cli/beyond_reach.c")));
+    assert_eq!(code, Some(0), "{stderr}");
+    format!("env 'LD_PRELOAD={}'", library.display())
+}
 
 #[tokio::test]
 async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
     let world = World::with_limit("cli-run-sudo", "gpu", 1).await;
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
+    let directory = tempfile::tempdir().unwrap();
     let (limited, sudo) = match is_root {
         true => (
-            "setpriv --inh-caps=-kill --bounding-set=-kill",
+            "setpriv --inh-caps=-kill --bounding-set=-kill".to_owned(),
             "setpriv --reuid=65534 --regid=65534 --clear-groups",
         ),
-        false => ("env", "sudo -n"),
+        false => (
+            preload_prefix(directory.path()),
+            "env SLUICE_TEST_OTHER_USER=1",
+        ),
     };
-    let sluice = under(limited, &world.sluice_here("run --slots gpu"));
+    let sluice = under(&limited, &world.sluice_here("run --slots gpu"));
     let script =
         format!("chmod 777 .; exec {sudo} sh -c 'trap : TERM; echo $$ > pid; {UNTIL_GO}; exit 5'");
     let running = Running::begin(sluice, &script);

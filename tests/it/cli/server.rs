@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::column;
-use crate::support::tools::ended;
+use crate::support::tools::{ended, search_path, tool};
 use crate::support::{SLUICE, World};
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn the_command_works_as_a_kubectl_plugin() {
     }
 }
 
-/// The shells themselves read the scripts. `.ci/run` installs them.
+/// The shells themselves read the scripts. `tests/run` installs them.
 #[tokio::test]
 async fn shells_complete_names_of_the_cluster() {
     let world = World::plan("cli-shells").controllers(0).begin().await;
@@ -185,7 +185,7 @@ async fn shells_complete_names_of_the_cluster() {
     world.limit_with("gpu", slots.clone()).await;
     world.limit_with("build--worker-1", slots).await;
     let folders = SLUICE.parent().unwrap().to_owned();
-    let system = std::env::var_os("PATH").unwrap();
+    let system = search_path();
     let folders = std::iter::once(folders).chain(std::env::split_paths(&system));
     let folders = std::env::join_paths(folders).unwrap();
     let home = tempfile::tempdir().unwrap();
@@ -204,7 +204,7 @@ async fn shells_complete_names_of_the_cluster() {
             // A completion gives up after two seconds.
             world
                 .eventually(&format!("{shell} to complete {typed}"), async || {
-                    let mut shell = Command::new(shell);
+                    let mut shell = Command::new(tool(shell, shell));
                     shell.args(["-c", script]).env("LINE", &line);
                     shell.env("PATH", &folders).env("HOME", home.path());
                     shell.env("KUBECONFIG", world.plane().kubeconfig());

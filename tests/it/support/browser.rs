@@ -25,7 +25,8 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) fn open() -> Self {
-        let chromium = found("google-chrome").unwrap_or_else(|| tool("chromium", "chromium"));
+        let chromium = found(&["google-chrome", "chromium"]);
+        let chromium = chromium.unwrap_or_else(|| tool("chromium", "chromium"));
         let driver = tool("chromedriver", "chromium-driver");
         let mut ports = Ports::new().unwrap();
         let address = ports.take_address().unwrap();
@@ -37,7 +38,7 @@ impl Browser {
         );
         let options = json!({"binary": chromium, "args": [
             "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-background-networking",
-            "--hide-scrollbars", "--force-device-scale-factor=1",
+            "--disable-component-update", "--disable-quic", "--hide-scrollbars", "--force-device-scale-factor=1",
         ]});
         let wanted = json!({"capabilities": {"alwaysMatch": {"goog:chromeOptions": options}}});
         let mut browser = Self {
@@ -135,7 +136,7 @@ impl Browser {
 
     /// What the accessibility checker axe finds on the page.
     pub(crate) fn barriers(&self) -> Vec<String> {
-        let axe = installed("axe_playwright_python/axe.min.js");
+        let axe = installed("axe.min.js");
         self.run(&std::fs::read_to_string(axe).unwrap());
         let found = self.wait_for(
             "axe.run().then(it => done(it.violations.map(it => `${it.id}: ${it.nodes.map(it => it.html).join(' ')}`)))",

@@ -1,39 +1,59 @@
 //! Programs that tests need beside the control plane. Where one is missing, the test fails and names the package.
 
+use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use super::repository;
+use sluice_testenv::assets;
 
 /// How long an answer may take.
 const ANSWER_SECONDS: u64 = 30;
 
-/// A program, if it is there.
-pub(crate) fn found(name: &str) -> Option<PathBuf> {
-    let paths = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&paths).map(|path| path.join(name));
-    places.find(|it| it.is_file())
+/// Returns the `PATH` with the programs that `tests/run` installed in front.
+pub(crate) fn search_path() -> OsString {
+    let system = std::env::var_os("PATH").unwrap_or_default();
+    let installed = std::iter::once(assets::tools().unwrap().join("bin"));
+    std::env::join_paths(installed.chain(std::env::split_paths(&system))).unwrap()
+}
+
+/// Returns the first of these programs in the first directory of [`search_path`] that has one.
+pub(crate) fn found(names: &[&str]) -> Option<PathBuf> {
+    std::env::split_paths(&search_path())
+        .flat_map(|directory| names.iter().map(move |name| directory.join(name)))
+        .find(|it| it.is_file())
 }
 
 /// A program of a Debian package.
 pub(crate) fn tool(name: &str, package: &str) -> PathBuf {
-    found(name).unwrap_or_else(|| {
-        panic!("{name} is missing: install the package {package} (apt-get install {package}), as .ci/run does")
+    found(&[name]).unwrap_or_else(|| {
+        panic!("{name} is missing: run tests/run once, or install the package {package}")
     })
 }
 
-/// A file that `.ci/run` puts into `target/tools`.
+/// Returns the path of a file that `tests/run` installs.
 pub(crate) fn installed(path: &str) -> PathBuf {
-    let path = repository().join("target/tools").join(path);
+    let path = assets::tools().unwrap().join(path);
     assert!(
         path.is_file(),
-        "{} is missing: .ci/run installs it",
+        "{} is missing: run tests/run once",
         path.display()
     );
     path
+}
+
+/// Fails the test, with the fix, unless this user can create a PID namespace.
+pub(crate) fn require_pid_namespaces() {
+    let script = r#"[ "$(id -u)" = 0 ] || user="--user --map-root-user"
+        unshare $user --pid --fork --mount-proc true"#;
+    let (code, _, stderr) = ended(Command::new("sh").args(["-c", script]));
+    assert!(
+        code == Some(0),
+        "cannot create a PID namespace: {stderr}On Ubuntu 24.04 and later, run \
+         `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`; in a container, use --privileged"
+    );
 }
 
 /// The arguments in a line as people type it: what stands in single quotes is one.

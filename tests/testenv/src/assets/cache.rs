@@ -10,7 +10,7 @@ use super::progress;
 use crate::error::{Error, Result};
 
 /// Gives the directory of all entries.
-fn root() -> Result<PathBuf> {
+pub(super) fn root() -> Result<PathBuf> {
     let from = |variable: &str| {
         std::env::var_os(variable)
             .filter(|value| !value.is_empty())

@@ -125,6 +125,14 @@ pub async fn helm() -> Result<PathBuf> {
     found.await.map(|directory| directory.join("helm"))
 }
 
+/// Returns the directory into which `tests/run` installs test tools. It may not exist yet.
+///
+/// # Errors
+/// When the environment names no cache directory.
+pub fn tools() -> Result<PathBuf> {
+    Ok(cache::root()?.join("tools"))
+}
+
 /// Runs a build away from the async threads.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
