@@ -8,10 +8,8 @@ RUN apk add --no-cache build-base
 WORKDIR /sluice
 # Everything but what .dockerignore names: Cargo needs the whole workspace, whatever folders it has.
 COPY . .
-# On Alpine Rust links statically against musl.
-RUN --mount=type=cache,target=/usr/local/cargo/registry \
-    --mount=type=cache,target=/sluice/target \
-    cargo build --profile shipped --locked --package kube-sluice --bin sluice \
+# On Alpine Rust links statically against musl. There are no cache mounts, because they need BuildKit.
+RUN cargo build --profile shipped --locked --package kube-sluice --bin sluice \
     && cp target/shipped/sluice /usr/local/bin/sluice
 
 FROM scratch

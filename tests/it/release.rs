@@ -33,6 +33,8 @@ async fn a_release_is_complete_and_fits_together() {
             .arg(dist.join(format!("sluice-{os}-{arch}.tar.gz")));
         run(tar.arg("-C").arg(files.path()).arg("sluice"));
     }
+    let wheel = format!("kube_sluice-{VERSION}-cp311-abi3-any.whl");
+    fs::write(dist.join(wheel), "wheel").unwrap();
     let helm = Helm::offline().await;
     let mut assemble = Command::new(repository().join("release/assemble"));
     assemble.args([REGISTRY, URL]).env("DIST", dist);
@@ -43,7 +45,8 @@ async fn a_release_is_complete_and_fits_together() {
     run(Command::new("sha256sum")
         .args(["--check", "--strict", "SHA256SUMS"])
         .current_dir(dist));
-    the_image_has_the_binary_and_nothing_else(dist);
+    the_image_has_only_the_binary_and_the_license(dist);
+    the_image_archive_lists_its_directories(dist);
     the_plugin_is_what_is_downloaded(dist);
     let chart = dist.join(format!("sluice-{VERSION}.tgz"));
     let chart = chart.to_str().unwrap();
@@ -93,6 +96,15 @@ fn the_image_is_built_from_all_that_the_build_needs() {
             let is_there = context.path().join(path).is_file();
             assert!(is_there, "{} includes {path:?}", source.display());
         }
+    }
+}
+
+/// Docker before version 23, or without the buildx plugin, rejects flags of `RUN` such as `--mount`.
+#[test]
+fn the_dockerfile_does_not_need_buildkit() {
+    let dockerfile = text_of("Dockerfile");
+    for syntax in ["RUN --", "--link", "--chmod", "<<", "# syntax"] {
+        assert!(!dockerfile.contains(syntax), "{syntax} needs BuildKit");
     }
 }
 
@@ -166,7 +178,15 @@ fn included(folder: &Path) -> Vec<(PathBuf, PathBuf)> {
     found
 }
 
-fn the_image_has_the_binary_and_nothing_else(dist: &Path) {
+/// skopeo tries to give directories that it has to create to root, which fails for every other user.
+fn the_image_archive_lists_its_directories(dist: &Path) {
+    let mut tar = Command::new("tar");
+    let listing = run(tar.arg("-tf").arg(dist.join("sluice-image.tar")));
+    let listing = String::from_utf8(listing).unwrap();
+    assert!(listing.starts_with("blobs/\nblobs/sha256/\n"), "{listing}");
+}
+
+fn the_image_has_only_the_binary_and_the_license(dist: &Path) {
     let layout = unpacked(&dist.join("sluice-image.tar"));
     let layout = layout.path();
     let blob = |descriptor: &Value| -> Vec<u8> {
@@ -197,8 +217,9 @@ fn the_image_has_the_binary_and_nothing_else(dist: &Path) {
         assert_eq!(config["rootfs"]["diff_ids"], serde_json::json!([digest]));
         let files = unpacked(&packed);
         let names = fs::read_dir(files.path()).unwrap();
-        let names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
-        assert_eq!(names, ["sluice"]);
+        let mut names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["LICENSE", "sluice"]);
         let said = run(&mut Command::new(files.path().join("sluice")));
         assert_eq!(said, b"sluice\n", "it cannot be run");
     }
@@ -238,8 +259,8 @@ fn the_papers_name_what_is_shipped(dist: &Path) {
     );
     let provenance = read("provenance.json");
     let subjects = provenance["subject"].as_array().unwrap();
-    // The archives, the image, the chart and two manifests.
-    assert_eq!(subjects.len(), PLATFORMS.len() + 4);
+    // The archives, the wheel, the image, the chart and two manifests.
+    assert_eq!(subjects.len(), PLATFORMS.len() + 5);
     for subject in subjects {
         let file = dist.join(subject["name"].as_str().unwrap());
         assert_eq!(
