@@ -21,8 +21,11 @@ jobs:
         path: |
           ~/.cache/sluice-testenv
           ~/.cargo/registry
-        key: tools-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'Cargo.lock') }}
+        key: tools-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'tests/provision.py', 'Cargo.lock') }}
         restore-keys: tools-
+    # Some tests run a command as process 1 of a PID namespace, which AppArmor denies to unprivileged users.
+    - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+    - run: rustup toolchain install
     - run: .ci/run
   # What the job above has no time for: a thousand seeds of the simulation, the core and the SDK, two minutes of chaos, a
   # minute without the API server, and the integration tests that take long. `.ci/long` lists them.
@@ -40,6 +43,7 @@ jobs:
           ~/.cargo/registry
         key: tools-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'Cargo.lock') }}
         restore-keys: tools-
+    - run: rustup toolchain install
     - run: .ci/long
   # An upgrade from the first version with this format, and a rollback to it, with everything in use.
   rollback:
@@ -59,16 +63,40 @@ jobs:
         restore-keys: |
           rollback-
           tools-
+    - run: rustup toolchain install
     - run: tests/testenv/rollback
-  # The files of a release, as far as they can be made without publishing anything.
-  release:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
+  # The code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
     steps:
     - uses: actions/checkout@v4
-    - run: sudo apt-get install --yes musl-tools && rustup target add x86_64-unknown-linux-musl
-    - run: release/binary x86_64-unknown-linux-musl
-    - run: release/wheel
-    - run: release/assemble registry.invalid https://example.invalid
+    - run: rustup toolchain install
+    - run: cargo clippy --locked --package kube-sluice --bin sluice -- -D warnings
+    - run: cargo test --locked --lib --package kube-sluice cli::run
+    - run: release/binary aarch64-apple-darwin
+    - run: release/wheel aarch64-apple-darwin
+  # The image and the chart on real nodes. The runner has Docker, kind, kubectl and Helm.
+  e2e:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+    - uses: actions/checkout@v4
+    - uses: actions/setup-go@v5
+      with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    - run: sudo apt-get update && sudo apt-get install --yes musl-tools
+    - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
+    - run: .ci/e2e
+  # A release to a registry on the runner, and an installation from it.
+  rehearsal:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+    - uses: actions/checkout@v4
+    - uses: actions/setup-go@v5
+      with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    - run: sudo apt-get update && sudo apt-get install --yes musl-tools
+    - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
+    - run: release/rehearse
     # Every package that is published, each built from what the one before it packed.
     - run: cargo publish --workspace --dry-run --locked

@@ -29,8 +29,8 @@ jobs:
     steps:
     - uses: actions/checkout@v4
     - if: runner.os == 'Linux'
-      run: sudo apt-get install --yes musl-tools
-    - run: rustup target add ${{ matrix.target }}
+      run: sudo apt-get update && sudo apt-get install --yes musl-tools
+    - run: rustup toolchain install && rustup target add ${{ matrix.target }}
     - run: release/binary ${{ matrix.target }}
     - uses: actions/upload-artifact@v4
       with: {name: "${{ matrix.target }}", path: dist, if-no-files-found: error}
@@ -50,7 +50,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
     - uses: actions/checkout@v4
-    - run: rustup target add ${{ matrix.target }}
+    - run: rustup toolchain install && rustup target add ${{ matrix.target }}
     - run: release/wheel ${{ matrix.target }}
     - uses: actions/upload-artifact@v4
       with: {name: "wheel-${{ matrix.target }}", path: dist, if-no-files-found: error}
@@ -70,7 +70,9 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/download-artifact@v4
       with: {path: dist, merge-multiple: true}
-    - uses: sigstore/cosign-installer@v3
+    - uses: sigstore/cosign-installer@v4.1.2
+    # release/sbom runs Cargo.
+    - run: rustup toolchain install
     - run: release/assemble "$REGISTRY" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
     - run: release/login "$REGISTRY"
     - run: release/publish "$REGISTRY"
