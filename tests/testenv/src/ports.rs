@@ -7,6 +7,7 @@
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use crate::error::{Error, Result};
@@ -24,7 +25,12 @@ pub struct Ports {
 impl Ports {
     /// Begins without any ports.
     pub fn new() -> Result<Self> {
-        let directory = std::env::temp_dir().join("sluice-testenv-ports");
+        // One directory per user, because a user cannot write to the one that another has created.
+        let own_file = tempfile::tempfile().and_then(|file| file.metadata());
+        let user = own_file
+            .map_err(Error::io("create a temporary file"))?
+            .uid();
+        let directory = std::env::temp_dir().join(format!("sluice-testenv-ports-{user}"));
         fs::create_dir_all(&directory)
             .map_err(Error::io(format!("create {}", directory.display())))?;
         Ok(Self {
