@@ -10,7 +10,7 @@ use super::acquire::script;
 use super::lost::lose;
 use super::run::{Running, line_in, lives, send};
 use crate::support::World;
-use crate::support::tools::ended;
+use crate::support::tools::{ended, require_pid_namespaces};
 
 /// A program that runs until the file `go` exists or its folder is removed.
 const WORK: &str = "echo $$ > pid; while [ -e work ] && [ ! -e go ]; do sleep 0.1; done";
@@ -158,6 +158,7 @@ async fn daemons_do_not_keep_the_slots() {
 /// The first process of a container adopts orphans, so its next command looks like a program of the previous script.
 #[tokio::test]
 async fn the_next_script_of_a_container_does_not_delay_the_release() {
+    require_pid_namespaces();
     let world = World::with_limit("cli-outlive-container", "gpu", 1).await;
     let text = r#"
         box="unshare --pid --fork --mount-proc --kill-child"
