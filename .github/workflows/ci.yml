@@ -84,7 +84,7 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    - run: sudo apt-get update && sudo apt-get install --yes musl-tools
+    - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
     - run: .ci/e2e
   # A release to a registry on the runner, and an installation from it.
@@ -95,7 +95,7 @@ jobs:
     - uses: actions/checkout@v4
     - uses: actions/setup-go@v5
       with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
-    - run: sudo apt-get update && sudo apt-get install --yes musl-tools
+    - run: sudo apt-get update && sudo apt-get install --yes busybox-static musl-tools
     - run: rustup toolchain install && rustup target add x86_64-unknown-linux-musl
     - run: release/rehearse
     # Every package that is published, each built from what the one before it packed.
