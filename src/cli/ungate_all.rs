@@ -1,10 +1,11 @@
 //! `sluice ungate-all`: starts every waiting pod and Job, and removes our finalizer. Without a controller, these
 //! objects would wait without end.
 //!
-//! The command first deletes the admission bindings that are named, because they would add the gate to new pods. Then
-//! it works until no pod with our gate or finalizer and no waiting Job is left. It grants nothing: pods and Jobs that
-//! start this way hold no slots.
+//! The command first deletes the admission bindings that are named, because they would add the gate to new pods, or
+//! require it. Then it works until no pod with our gate or finalizer and no waiting Job is left. It grants nothing: pods
+//! and Jobs that start this way hold no slots.
 
+mod bindings;
 mod jobs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +14,12 @@ use std::time::{Duration, Instant};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, DeleteParams, DynamicObject};
-use kube::core::{ApiResource, GroupVersionKind};
+use kube::api::Api;
 use kube::{Client, Error, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::api::names;
-use crate::cli::error::{CliError, failed};
+use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::look::words::counted;
 use crate::cli::look::{Connection, Namespace, ObjectName, namespaces_exist};
@@ -37,23 +37,17 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// gets the gate in this time would wait without end.
 const POLICY_LAG: Duration = Duration::from_secs(3);
 
-/// The objects that can add gates to pods, as version and kind.
-const GATEKEEPERS: [(&str, &str); 3] = [
-    ("v1", "MutatingAdmissionPolicyBinding"),
-    ("v1beta1", "MutatingAdmissionPolicyBinding"),
-    ("v1", "MutatingWebhookConfiguration"),
-];
-
 /// Arguments of `sluice ungate-all`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   sluice ungate-all --namespaces team-a,team-b
-  sluice ungate-all --remove-admission-binding sluice-gate --remove-admission-binding sluice-job-gate
+  sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request
       before the chart is uninstalled by hand")]
 pub(super) struct Arguments {
-    /// Bindings of mutating admission policies, or webhook configurations, to delete first, so that no new pod is gated.
-    #[arg(long)]
+    /// Admission policy bindings or webhook configurations to delete first, so that new pods neither get nor need the gate.
+    /// Separate names by commas.
+    #[arg(long, value_delimiter = ',')]
     remove_admission_binding: Vec<ObjectName>,
     /// Namespaces to change, separated by commas. By default all.
     #[arg(long, value_delimiter = ',')]
@@ -76,9 +70,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(at_most) = arguments.at_most {
         refuse_more_than(at_most, &pods, &jobs).await?;
     }
-    for binding in &arguments.remove_admission_binding {
-        remove_binding(&client, binding).await?;
-    }
+    bindings::remove(&client, &arguments.remove_admission_binding).await?;
     let policies_may_act_until = match arguments.remove_admission_binding.as_slice() {
         [] => Instant::now(),
         _ => Instant::now() + POLICY_LAG,
@@ -206,24 +198,6 @@ async fn free(client: &Client, pod: &Pod) -> Result<(), Error> {
     }
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
     patch_json(&api, &pod.name_any(), Value::Array(steps)).await
-}
-
-/// Deletes all objects with this name that gate pods: the binding of a policy, or the configuration of a webhook.
-async fn remove_binding(client: &Client, name: &str) -> Result<(), CliError> {
-    for (version, kind) in GATEKEEPERS {
-        let resource = GroupVersionKind::gvk("admissionregistration.k8s.io", version, kind);
-        let resource = ApiResource::from_gvk(&resource);
-        let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
-        match api.delete(name, &DeleteParams::default()).await {
-            Ok(_) => output::say(&format!(
-                "{kind} {name} is deleted: new pods are no longer gated"
-            ))?,
-            // The object may not exist, and on some clusters its kind does not exist either.
-            Err(Error::Api(status)) if status.is_not_found() => {}
-            Err(source) => return Err(failed(format!("{kind} {name} cannot be deleted"), source)),
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -50,7 +50,8 @@ async fn pods_are_gated_by_what_the_cluster_has_or_by_what_is_chosen() {
         let removes = match expected {
             "nothing" => "",
             _ => {
-                "--remove-admission-binding sluice-gate --remove-admission-binding sluice-job-gate"
+                "--remove-admission-binding sluice-gate --remove-admission-binding sluice-job-gate \
+                 --remove-admission-binding sluice-request --remove-admission-binding sluice-job-request"
             }
         };
         let line = format!("ungate-all --at-most=50 {removes}");

@@ -50,10 +50,11 @@ pub(super) const TURNS: [&str; 3] = [
 ];
 /// What the uninstall hook may do in the namespaces that were served.
 pub(super) const CLEANUP: [&str; 2] = ["/pods list patch", "batch/jobs list patch"];
-/// What it may do besides where the cluster gates pods: it removes the policy's binding, or the webhook.
-pub(super) const CLEANUP_CLUSTER_SCOPED: [&str; 2] = [
-    "admissionregistration.k8s.io/mutatingadmissionpolicybindings[sluice-gate,sluice-job-gate] delete",
-    "admissionregistration.k8s.io/mutatingwebhookconfigurations[sluice-gate,sluice-job-gate] delete",
+/// What it may do besides where the cluster gates pods: it removes the bindings, or the webhook.
+pub(super) const CLEANUP_CLUSTER_SCOPED: [&str; 3] = [
+    "admissionregistration.k8s.io/validatingadmissionpolicybindings[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
+    "admissionregistration.k8s.io/mutatingadmissionpolicybindings[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
+    "admissionregistration.k8s.io/mutatingwebhookconfigurations[sluice-gate,sluice-job-gate,sluice-request,sluice-job-request] delete",
 ];
 /// What the controller may do besides where it gates pods by its webhook.
 const WEBHOOK: [&str; 1] =

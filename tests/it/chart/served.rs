@@ -6,8 +6,8 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use kube::{Error, ResourceExt as _};
 use serde_json::json;
 use sluice::api::names;
 
@@ -298,15 +298,12 @@ fn a_tenant_sees_that_no_controller_runs(people: &Space) {
     assert!(told.contains("nothing has been granted since"), "{told}");
 }
 
-/// People create pods for as long as they may, and try again when a policy refuses.
+/// Creates pods continuously. None may be denied.
 async fn people_keep_coming(pods: Api<Pod>) -> Infallible {
     for count in 0_u64.. {
         let pod = asking(&format!("crowd-{count}"), "gpu");
-        match pods.create(&PostParams::default(), &pod).await {
-            Ok(_) => {}
-            // Nothing gates it any more, and the policy of requests is still there.
-            Err(Error::Api(status)) if status.message.contains("sluice-request") => {}
-            Err(error) => panic!("crowd-{count}: {error}"),
+        if let Err(error) = pods.create(&PostParams::default(), &pod).await {
+            panic!("crowd-{count}: {error}");
         }
         tokio::time::sleep(BETWEEN_COMERS).await;
     }

@@ -1,5 +1,6 @@
 //! The end of a release: no pod is left behind a gate that is never opened, limits stay, and it can come back.
 
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::json;
@@ -46,6 +47,10 @@ impl Stage {
             .patch("first", &PatchParams::default(), &confirmed)
             .await
             .unwrap();
+        // No controller runs here to create it.
+        let leases: Api<Lease> = Api::namespaced(self.plane.client(), NAMESPACE);
+        let lease = serde_json::from_value(json!({"metadata": {"name": RELEASE}})).unwrap();
+        leases.create(&PostParams::default(), &lease).await.unwrap();
 
         let mut uninstall =
             self.helm
@@ -57,6 +62,7 @@ impl Stage {
         self.no_pod_is_gated_after_an_uninstall().await;
         let ended = uninstall.wait().await.unwrap();
         assert!(ended.success(), "helm uninstall: {ended}");
+        assert_eq!(leases.get_opt(RELEASE).await.unwrap(), None);
     }
 
     /// Its account may patch pods, and yet changes nothing of them that is not ours.
@@ -75,13 +81,11 @@ impl Stage {
     /// the hook's work is not done before that is over.
     async fn no_pod_is_gated_after_an_uninstall(&self) {
         let after = asking("after", "gpu");
-        match self.pods().create(&dry_run(), &after).await {
-            Ok(pod) => assert!(
-                !pod.is_gated(),
-                "the hook has ended, and pods are still gated"
-            ),
-            Err(error) => assert!(error.to_string().contains("sluice-request"), "{error}"),
-        }
+        let pod = self.pods().create(&dry_run(), &after).await.unwrap();
+        assert!(
+            !pod.is_gated(),
+            "the hook has ended, and pods are still gated"
+        );
     }
 
     pub(super) async fn nothing_is_left_but_limits(&self) {
