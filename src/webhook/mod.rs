@@ -91,7 +91,8 @@ impl Webhook {
         })
     }
 
-    /// Becomes true when every API server has had the time to learn its certificate, and stays so.
+    /// Becomes true when every API server has had the time to learn its certificate, or when no configuration
+    /// makes them call the webhook. It stays true.
     pub fn trusted(&self) -> watch::Receiver<bool> {
         self.trusted.clone()
     }

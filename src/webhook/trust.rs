@@ -22,6 +22,9 @@ use crate::client::ServerClock;
 
 /// How often the replica checks whether its certificate is still in `caBundle`.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How often it checks while the certificate is not there. A configuration that is created again has no `caBundle`, and
+/// pods are denied until the next check.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// How long API servers may take to learn a certificate that was written.
 const SPREAD: Duration = Duration::from_secs(10);
 /// After how long the next certificate is made: a third of what one is valid for.
@@ -43,6 +46,17 @@ enum TrustError {
     Server(#[from] kube::Error),
     #[error("the API server did not answer in time")]
     NoAnswer(#[from] tokio::time::error::Elapsed),
+}
+
+/// The result of checking the configuration.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The certificate is in `caBundle`.
+    Published,
+    /// The configuration does not exist, so API servers do not call the webhook.
+    Unconfigured,
+    /// The certificate is not known to be in `caBundle`.
+    Unpublished,
 }
 
 impl Trust {
@@ -69,35 +83,63 @@ impl Trust {
                 until: certificate.until,
                 pem: certificate.pem.trim().to_owned(),
             };
-            self.introduce(&entry).await;
+            let mut state = self.introduce(&entry).await;
             identity.send_replace(Some(certificate.server));
             trusted.send_replace(true);
             let renewal = Instant::now() + RENEW_AFTER;
             while Instant::now() < renewal {
-                tokio::time::sleep(LOOK_EVERY).await;
-                self.look(&entry).await;
+                let interval = match state {
+                    State::Published => LOOK_EVERY,
+                    State::Unconfigured | State::Unpublished => RETRY_EVERY,
+                };
+                tokio::time::sleep(interval).await;
+                state = self.look(&entry, Some(state)).await;
             }
         }
     }
 
-    /// Returns when the certificate has been in the configuration for long enough.
-    async fn introduce(&self, entry: &Entry) {
-        while !self.look(entry).await {
-            tokio::time::sleep(LOOK_EVERY.min(SPREAD) / 10).await;
+    /// Returns when the certificate has been in the configuration for long enough, or there has been no configuration for
+    /// as long. The second wait covers an install, in which Helm creates the configuration after the Deployment.
+    async fn introduce(&self, entry: &Entry) -> State {
+        let mut previous = None;
+        let mut unconfigured_since = Instant::now();
+        loop {
+            let state = self.look(entry, previous).await;
+            match state {
+                State::Published => {
+                    tokio::time::sleep(SPREAD).await;
+                    return state;
+                }
+                State::Unconfigured if unconfigured_since.elapsed() >= SPREAD => return state,
+                State::Unconfigured => {}
+                State::Unpublished => unconfigured_since = Instant::now(),
+            }
+            previous = Some(state);
+            tokio::time::sleep(RETRY_EVERY).await;
         }
-        tokio::time::sleep(SPREAD).await;
     }
 
-    /// Adds the certificate to the configuration if it is not there. Returns whether it is there now.
-    async fn look(&self, entry: &Entry) -> bool {
+    /// Adds the certificate to the configuration if it is not there. Logs a missing configuration once.
+    async fn look(&self, entry: &Entry, previous: Option<State>) -> State {
+        let name = &self.settings.configuration;
         match self.write(entry).await {
-            Ok(()) => true,
+            Ok(()) => State::Published,
+            Err(TrustError::Server(kube::Error::Api(status))) if status.is_not_found() => {
+                if previous != Some(State::Unconfigured) {
+                    info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no pods until it is created");
+                }
+                State::Unconfigured
+            }
             // Another replica has changed the configuration in the meantime.
-            Err(TrustError::Server(kube::Error::Api(status))) if status.code == 409 => false,
+            Err(TrustError::Server(kube::Error::Api(status))) if status.code == 409 => {
+                State::Unpublished
+            }
             Err(error) => {
-                let name = &self.settings.configuration;
                 warn!(%name, %error, "the webhook's certificate cannot be written into caBundle of the MutatingWebhookConfiguration; pods that ask for slots are refused until it can");
-                false
+                // A failed check does not remove a published certificate, and is no reason to poll a failing server faster.
+                previous
+                    .filter(|it| *it == State::Published)
+                    .unwrap_or(State::Unpublished)
             }
         }
     }

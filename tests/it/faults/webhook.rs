@@ -1,11 +1,13 @@
 //! The webhook of one namespace hangs: every write there takes as long as the API server waits for it. The gates of pods in
-//! other namespaces open without delay.
+//! other namespaces open without delay. Also: the configuration of Sluice's own webhook is missing.
 
 use std::net::TcpListener;
 use std::time::Instant;
 
 use futures::StreamExt as _;
-use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
 use kube::Api;
 use kube::api::{DeleteParams, PostParams};
 use serde_json::json;
@@ -87,5 +89,40 @@ async fn a_webhook_that_hangs_in_one_namespace_delays_no_pod_in_another() {
         .delete(&name, &DeleteParams::default())
         .await
         .unwrap();
+    world.finish().await;
+}
+
+/// The runbook switches gating off by deleting the configuration. Controllers must still be replaceable then.
+#[tokio::test]
+async fn a_controller_is_ready_without_its_webhook_configuration() {
+    let name = "initially-missing";
+    let world = World::plan("unconfigured")
+        .flag("--webhook-addr=127.0.0.1:0")
+        .flag(&format!("--webhook-configuration={name}"))
+        .flag("--webhook-host=localhost")
+        .begin()
+        .await;
+    // `begin` has waited for readiness.
+    let log = std::fs::read_to_string(world.controllers()[0].log()).unwrap();
+    let missing = "MutatingWebhookConfiguration not found";
+    assert_eq!(log.matches(missing).count(), 1, "{log}");
+    assert!(!log.contains("cannot be written into caBundle"), "{log}");
+
+    // It has no rules, so the shared API server never calls it.
+    let configuration = json!({"metadata": {"name": name}, "webhooks": [{
+        "name": "unused.example.com", "clientConfig": {"url": "https://localhost/"},
+        "sideEffects": "None", "admissionReviewVersions": ["v1"]}]});
+    let configuration = serde_json::from_value(configuration).unwrap();
+    let api: Api<MutatingWebhookConfiguration> = Api::all(world.client());
+    let params = PostParams::default();
+    api.create(&params, &configuration).await.unwrap();
+    // Sooner than the regular check, which runs every ten seconds.
+    world
+        .within(7, "the certificate to be published", async || {
+            let webhooks = api.get(name).await.unwrap().webhooks.unwrap();
+            webhooks[0].client_config.ca_bundle.is_some()
+        })
+        .await;
+    api.delete(name, &DeleteParams::default()).await.unwrap();
     world.finish().await;
 }
