@@ -4,11 +4,13 @@
 //! the server. Tested below and on the real control plane (`tests/it/scenarios/unguarded.rs`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::core::GroupVersionKind;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::config::GUARD_CHECK_EVERY;
@@ -17,6 +19,9 @@ use super::kube_transport::Shared;
 use super::transport::{Failure, Kind, Object};
 use super::wire::failure;
 use crate::ledger::{Command, Name};
+
+/// How long after startup missing policies are not logged as a warning: an install creates them after the Deployment.
+const INSTALL_GRACE: Duration = Duration::from_secs(10);
 
 /// Checks from time to time whether these policies are in force, and tells the ledger. `open` is true while a policy is
 /// missing.
@@ -28,13 +33,22 @@ pub(super) async fn look(
 ) {
     let mut told: Option<String> = None;
     let mut seen = true;
+    let mut logged = String::new();
+    let warn_from = Instant::now() + INSTALL_GRACE;
     loop {
         match transport.list(Kind::Policy, None).await {
             Ok(found) => {
                 seen = true;
                 let missing = missing(&expected, &found);
+                if Instant::now() < warn_from {
+                    if told.is_none() && !missing.is_empty() {
+                        info!(%missing, "waiting for admission policies to be installed");
+                    }
+                } else if logged != missing {
+                    say(&missing);
+                    logged.clone_from(&missing);
+                }
                 if told.as_ref() != Some(&missing) {
-                    say(&missing, told.is_some());
                     open.send_replace(!missing.is_empty());
                     let missing = missing.as_str().into();
                     let command = Command::GuardsSeen { missing };
@@ -54,14 +68,14 @@ pub(super) async fn look(
     }
 }
 
-fn say(missing: &str, before: bool) {
-    if !missing.is_empty() {
+fn say(missing: &str) {
+    if missing.is_empty() {
+        info!("all admission policies are in force again");
+    } else {
         warn!(
             %missing,
             "admission policies are not in force: pods may run without their slots; install or upgrade the chart"
         );
-    } else if before {
-        info!("all admission policies are in force again");
     }
 }
 

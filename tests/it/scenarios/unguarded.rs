@@ -11,10 +11,6 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
             it.says("Unguarded", ["True", "PoliciesMissing"], "sluice-gate")
         })
         .await;
-    let log = std::fs::read_to_string(world.controllers()[0].log()).unwrap();
-    let told =
-        |line: &&str| line.contains("WARN") && line.contains("admission policies are not in force");
-    assert_eq!(log.lines().filter(told).count(), 1, "{log}");
     // The controller has looked at all pods when it started. It looks again within seconds, not after ten minutes.
     for name in ["one", "two"] {
         world.pod(name).slots("gpu").ungated().create().await;
@@ -25,5 +21,16 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
             })
             .await;
     }
+    // The warning follows a grace period for policies that are still being installed.
+    let log = || std::fs::read_to_string(world.controllers()[0].log()).unwrap();
+    let warning = "admission policies are not in force";
+    world
+        .eventually("the warning", async || log().contains(warning))
+        .await;
+    let log = log();
+    let told = |line: &&str| line.contains("WARN") && line.contains(warning);
+    assert_eq!(log.lines().filter(told).count(), 1, "{log}");
+    let (before, _) = log.split_once(warning).unwrap();
+    assert!(before.contains("waiting for admission policies"), "{log}");
     world.finish().await;
 }
