@@ -3,6 +3,8 @@
 //! | module | what it shows |
 //! |---|---|
 //! | [`render`], [`gates`], [`rbac`], [`values`] | what the chart renders and refuses, without a cluster |
+//! | [`every_value`] | each value as null, empty and a number: valid manifests, or an error that names the value |
+//! | [`platforms`] | use as a subchart, label collisions, pod-level values, EKS and GKE |
 //! | [`install`] | `install.yaml`, the way without Helm |
 //! | [`release`], [`uninstall`] | a release from its install to its end and back, without a controller |
 //! | [`served`] | [`stories`], [`claims`], [`programs`] and [`foreign`], with only the rights of the release; then an upgrade and an uninstall |
@@ -16,11 +18,13 @@
 
 mod audit;
 mod claims;
+mod every_value;
 mod foreign;
 mod gates;
 pub(crate) mod helm;
 mod install;
 mod looking;
+mod platforms;
 pub(crate) mod process;
 mod programs;
 mod quick_start;

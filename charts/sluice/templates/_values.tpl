@@ -1,7 +1,7 @@
 {{/* Conversion and validation of values, beyond what values.schema.json can express.
 
 Helm removes a key that is set to null, and its default with it. So every value is either `required` in the schema, or read
-in a way that tolerates its absence. Values added after 0.1.0 must tolerate it: `helm upgrade --reuse-values` omits them. */}}
+in a way that tolerates its absence. A new value must tolerate it, because `helm upgrade --reuse-values` omits it. */}}
 
 {{/* A scalar as a string. Numbers in values files are floats, which toString would print as 2.0260301e+07. */}}
 {{- define "sluice.string" -}}

@@ -136,10 +136,11 @@ pub(crate) async fn rendered(version: &str, values: &[&str]) -> Vec<Value> {
     helm.template(version, values).await.unwrap()
 }
 
-/// The objects in a manifest.
+/// The objects in a manifest. Panics on duplicate keys, which Helm tolerates and Kustomize rejects.
 pub(crate) fn documents(text: &str) -> Vec<Value> {
     serde_yaml::Deserializer::from_str(text)
         .map(|document| serde::Deserialize::deserialize(document).unwrap())
+        .map(|strict: serde_yaml::Value| serde_json::to_value(strict).unwrap())
         .filter(|object: &Value| !object.is_null())
         .collect()
 }

@@ -172,6 +172,7 @@ async fn the_controller_gets_its_flags_and_a_restricted_pod() {
     let template = &deployment["spec"]["template"];
     let spread = &template["spec"]["topologySpreadConstraints"];
     assert_eq!(spread[0]["topologyKey"], "kubernetes.io/hostname");
+    assert_eq!(spread[0]["matchLabelKeys"], json!(["pod-template-hash"]));
     let selected = &spread[0]["labelSelector"]["matchLabels"];
     assert_eq!(*selected, deployment["spec"]["selector"]["matchLabels"]);
     let budget = find(&objects, "PodDisruptionBudget", "sluice");
