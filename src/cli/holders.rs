@@ -3,7 +3,7 @@
 use crate::cli::error::CliError;
 use crate::cli::look::request::{self, Facts};
 use crate::cli::look::target::anywhere;
-use crate::cli::look::{Named, Scope, limits, rows};
+use crate::cli::look::{Named, Scope, limits, rows, unhealthy};
 use crate::cli::output::Output;
 use crate::controller::translate;
 use crate::ledger::{HolderKind, Micros};
@@ -54,6 +54,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let now = Micros(server.clock.micros());
     if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
         notes.push(format!("{target} has {}", outside.describe(now)));
+    }
+    if unhealthy::requires_proof(&limit) {
+        let mut report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
+        report.unhealthy.retain(|it| it.needs_proof);
+        notes.extend(unhealthy::messages(&report.unhealthy));
     }
     let items = rows::holders(&limit, &facts);
     for (kind, until) in [

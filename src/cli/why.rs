@@ -1,5 +1,7 @@
 //! `sluice why`: why a pod, claim or Job waits, what it holds, how it has ended, or why Sluice does not manage it.
 
+pub(super) mod holders;
+mod limit;
 pub(super) mod rollout;
 mod subject;
 mod verdict;
@@ -15,7 +17,7 @@ use crate::cli::error::CliError;
 use crate::cli::look::controllers::is_idle;
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::snapshot::Snapshot;
-use crate::cli::look::{Scope, remedy, rows, words};
+use crate::cli::look::{Scope, kind, remedy, rows, target, words};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::table::printable;
 use crate::cli::table::{Table, Tone, painted};
@@ -30,10 +32,15 @@ Examples:
   sluice why -n team pod/render-2whwv
   sluice why job/render                  the Job, or its pod that has waited longest
   sluice why claim/nightly-import
-  sluice why render-2whwv -o json | jq -r .reason")]
+  sluice why lock/production             holders of a lock (or of climit/NAME) that have a problem
+  sluice why render-2whwv -o json | jq -r .reason
+
+The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
+For a limit or lock, the JSON has only kind, namespace, name, reason, message and notes.")]
 pub(super) struct Arguments {
     /// The pod or claim: NAME, pod/NAME, claim/NAME, or a workload such as job/NAME or deploy/NAME, also as kubectl
-    /// prints it (deployment.apps/NAME). A NAME alone is a pod if there is one, else a claim.
+    /// prints it (deployment.apps/NAME). A NAME alone is a pod if there is one, else a claim. Or a limit or lock:
+    /// climit/NAME, lock/NAME.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
     /// The controller's --max-priority: what sluice.dev/priority may ask for beyond a pod's own.
@@ -119,6 +126,12 @@ pub(super) struct Share {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let prefix = arguments.subject.split_once('/').map(|it| it.0);
+    if prefix.and_then(kind::spelled).is_some() {
+        let server = arguments.scope.open().await?;
+        let key = target::parse(&arguments.subject, false, &server.namespace)?;
+        return limit::run(&server, &key, &arguments.output).await;
+    }
     let subject = subject::Subject::parse(&arguments.subject)?;
     let server = arguments.scope.open().await?;
     let (read, note) = subject::read(&server, &subject, arguments.max_priority).await?;
@@ -138,6 +151,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     answer.notes.extend(note);
     if let Some(remedy) = rollout::advice(&server, &read, &snapshot).await {
         answer.message.push_str(&remedy);
+    }
+    if answer.state == "Waiting" {
+        let blocking = holders::blocking(&server, &read, &snapshot).await;
+        answer.message.extend(blocking);
+    } else {
+        let is_workload = matches!(subject, subject::Subject::Workload(_));
+        holders::add_to_holder(&mut answer, &server, &read, &snapshot, is_workload).await;
     }
     if arguments.output.format == Format::Table {
         output::warn(&answer.notes);
@@ -236,6 +256,10 @@ pub(super) fn how(answer: &Answer, now: Micros, pod: &RequestRead) -> (String, T
         "Waiting" | "Aborting" => (format!("has waited for {age}"), Tone::Notable),
         "Granting" => ("is being granted".to_owned(), Tone::Good),
         "Held" if pod.view.claim.is_some() => (format!("holds ({})", pod.phase), Tone::Good),
+        "Held" if answer.reason == holders::AWAITING_PROOF => (
+            format!("still has its slots ({})", pod.phase),
+            Tone::Notable,
+        ),
         "Held" if pod.phase == "Running" => ("runs".to_owned(), Tone::Good),
         "Held" if answer.limits.iter().any(|it| it.held) => {
             (format!("has its slots ({})", pod.phase), Tone::Good)

@@ -7,20 +7,24 @@ use kube::api::{Api, PostParams};
 use serde_json::json;
 
 use super::before::{NEWER, OLDER};
+use super::release::Release;
 use super::{Finding, Site};
 use crate::api::names;
 use crate::cli::refusal;
 
-/// Whether a pod that asks for slots gets the gate and the label. `by` names what adds them.
-pub(super) async fn gates(asked: &Site, namespace: &str, by: &str) -> Finding {
-    let answer = create(asked, namespace, "gpu").await;
-    judge_gates(namespace, by, answer)
-}
+/// Advice for clusters whose API servers cannot reach the webhook at its default address.
+pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
 
-/// Whether our policy refuses a pod with an invalid request.
-pub(super) async fn guards(asked: &Site, namespace: &str) -> Finding {
-    let answer = create(asked, namespace, "not a key").await;
-    judge_guards(answer)
+/// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
+pub(super) async fn all(site: &Site, release: Option<&Release>) -> [Finding; 2] {
+    let served = release.map(Release::namespaces).unwrap_or_default();
+    let namespace = served.first().map_or("default", String::as_str);
+    let by = release.map_or("", Release::gatekeeper);
+    let port = release.and_then(Release::webhook_port);
+    [
+        judge_gates(namespace, by, port, create(site, namespace, "gpu").await),
+        judge_guards(create(site, namespace, "not a key").await),
+    ]
 }
 
 /// Creates a pod as a dry run. The pod meets the strictest Pod Security Standard, and names the resources that quotas
@@ -47,7 +51,12 @@ async fn create(asked: &Site, namespace: &str, slots: &str) -> Result<Pod, Error
     pods.create(&dry, &pod).await
 }
 
-fn judge_gates(namespace: &str, by: &str, answer: Result<Pod, Error>) -> Finding {
+fn judge_gates(
+    namespace: &str,
+    by: &str,
+    port: Option<u16>,
+    answer: Result<Pod, Error>,
+) -> Finding {
     let check = "admission";
     let install = format!(
         "install the chart with admission.policy=auto; without Helm, apply {NEWER}, or {OLDER} before Kubernetes 1.36"
@@ -67,10 +76,14 @@ fn judge_gates(namespace: &str, by: &str, answer: Result<Pod, Error>) -> Finding
             install,
         ),
         Err(Error::Api(status)) if status.message.contains("failed calling webhook") => {
+            let port =
+                port.map_or_else(|| "the webhook port".to_owned(), |it| format!("port {it}"));
             Finding::failed(
                 check,
                 status.message.clone(),
-                "pods that ask for slots are refused until a controller is ready and API servers reach port 10250 of its pods (NetworkPolicy, firewall)",
+                format!(
+                    "pods that request slots are denied until a controller is ready and API servers reach {port} of its pods (NetworkPolicy, firewall); {WEBHOOK_VALUES}"
+                ),
             )
         }
         Err(Error::Api(status)) if status.message.contains("This cluster does not add it") => {
@@ -130,7 +143,8 @@ mod tests {
             (pod("sluice.dev/managed"), Verdict::Ok, ""),
             (pod("app"), Verdict::Failed, "admission.policy=auto"),
             (Ok(Pod::default()), Verdict::Failed, "admission.policy=auto"),
-            (refused(webhook), Verdict::Failed, "port 10250"),
+            (refused(webhook), Verdict::Failed, "port 9443"),
+            (refused(webhook), Verdict::Failed, "controller.hostNetwork"),
             (
                 refused("… This cluster does not add it: …"),
                 Verdict::Failed,
@@ -138,7 +152,7 @@ mod tests {
             ),
             (refused("pods is forbidden"), Verdict::Unknown, ""),
         ] {
-            let finding = judge_gates("default", "", answer);
+            let finding = judge_gates("default", "", Some(9443), answer);
             assert_eq!(finding.result, result, "{finding:?}");
             assert!(finding.remedy.unwrap_or_default().contains(remedy));
         }

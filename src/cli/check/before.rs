@@ -5,6 +5,7 @@ use k8s_openapi::api::authorization::v1::{SelfSubjectAccessReview, SelfSubjectAc
 use kube::api::{Api, PostParams};
 use kube::{Client, Error};
 
+use super::admission::WEBHOOK_VALUES;
 use super::rights::attributes;
 use super::{Finding, Site};
 use crate::cli::error::{CliError, failed};
@@ -80,7 +81,7 @@ pub(super) async fn all(asked: &Site, namespace: &str) -> Vec<Finding> {
         Ok(Gatekeeper::Webhook) => Finding::ok(
             "admission",
             format!(
-                "pods will be gated by a webhook in the controller, as this server has no mutating admission policies; API servers must reach port 10250 of its pods; without Helm, apply {OLDER}"
+                "pods will be gated by a webhook in the controller, as this server has no mutating admission policies; API servers must reach port 10250 of its pods ({WEBHOOK_VALUES}); without Helm, apply {OLDER}"
             ),
         ),
         Err(error) => Finding::unanswered("admission", error),

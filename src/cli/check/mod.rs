@@ -8,6 +8,8 @@
 mod admission;
 mod before;
 mod finding;
+mod holders;
+mod placement;
 mod release;
 mod rights;
 mod state;
@@ -30,6 +32,9 @@ const USUAL_NAMESPACE: &str = "sluice-system";
 #[command(after_help = "\
 Exit code: 0 when no check failed, 1 when one did or the server cannot be reached.
 
+Three lines appear only if there is something to report: `holders` (a pod is waiting for proof of termination), `placement` (all
+controller replicas share a node) and `policies`. Several releases are checked one by one, and must serve different namespaces.
+
 Examples:
   sluice check --pre      before the installation: the server, how pods will get their gate, your rights
   sluice check            afterwards: everything from the CRDs to pods that are not counted
@@ -38,7 +43,7 @@ pub(super) struct Arguments {
     /// Checks what an installation needs, before you install Sluice.
     #[arg(long)]
     pre: bool,
-    /// Namespace of the release. By default that of the controller, or with --pre sluice-system.
+    /// Namespace of the release. By default all releases are checked; with --pre the default is sluice-system.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<Namespace>,
     #[command(flatten)]
@@ -72,20 +77,20 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
 /// All checks of an existing installation. The CRDs come first, because everything else needs them.
 async fn after(asked: &Site, namespace: Option<&str>) -> Vec<Finding> {
     let mut findings = vec![state::crds(asked).await];
-    let release = release::find(asked, namespace).await;
-    let served = release.as_ref().map(release::Release::namespaces);
-    let served = served.unwrap_or_default();
-    let within = served.first().map_or("default", String::as_str);
-    let by = release.as_ref().map_or("", |it| it.gatekeeper());
-    findings.push(admission::gates(asked, within, by).await);
-    findings.push(admission::guards(asked, within).await);
-    match &release {
-        Ok(release) => {
-            findings.push(release.replicas());
-            findings.push(release.leader(asked).await);
-            findings.push(rights::of_controller(asked, release).await);
+    match release::find(asked, namespace).await {
+        Ok(releases) => {
+            for release in &releases {
+                findings.extend(admission::all(asked, Some(release)).await);
+                findings.push(release.replicas());
+                findings.extend(placement::check(asked, release).await);
+                findings.push(release.leader(asked).await);
+                findings.push(rights::of_controller(asked, release).await);
+            }
         }
-        Err(finding) => findings.push(finding.clone()),
+        Err(finding) => {
+            findings.extend(admission::all(asked, None).await);
+            findings.push(finding);
+        }
     }
     findings.extend(state::limits_and_pods(asked).await);
     findings

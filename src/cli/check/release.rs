@@ -1,5 +1,7 @@
 //! The controller of a release: how many replicas are ready, and which one leads.
 
+use std::net::SocketAddr;
+
 use kube::ResourceExt as _;
 
 use super::{Finding, Site};
@@ -9,26 +11,39 @@ use crate::cli::look::words;
 use crate::cli::objects::place;
 use crate::ledger::Micros;
 
-/// Finds the only release. The finding in the error says why there is none, or that there are several.
-pub(super) async fn find(asked: &Site, namespace: Option<&str>) -> Result<Release, Finding> {
+/// Finds the releases. Fails if there is none, or if two of them serve the same namespace.
+pub(super) async fn find(asked: &Site, namespace: Option<&str>) -> Result<Vec<Release>, Finding> {
     let found = controllers::releases(&asked.client, namespace).await;
     let found = found.map_err(|error| Finding::unanswered("controller", &error))?;
-    match <[Release; 1]>::try_from(found) {
-        Ok([release]) => Ok(release),
-        Err(none) if none.is_empty() => {
-            let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
-            let found = format!("there is no controller{place}");
-            Err(Finding::failed("controller", found, "install the chart"))
-        }
-        Err(several) => {
-            let places: Vec<String> = several.iter().map(|it| place(&it.deployment)).collect();
-            Err(Finding::failed(
-                "controller",
-                format!("there are several releases: {}", places.join(", ")),
-                "install one release for each cluster, or give each release its own namespaces. To check one of them, use --namespace",
-            ))
-        }
+    if found.is_empty() {
+        let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        let found = format!("there is no controller{place}");
+        return Err(Finding::failed("controller", found, "install the chart"));
     }
+    match overlap(&found) {
+        None => Ok(found),
+        Some(overlap) => Err(Finding::failed(
+            "controller",
+            overlap,
+            "install one release for each cluster, or give each release its own controller.namespaces. To check one of them, use --namespace",
+        )),
+    }
+}
+
+/// Describes the first two releases that serve the same namespace.
+fn overlap(releases: &[Release]) -> Option<String> {
+    let (first, rest) = releases.split_first()?;
+    let with_first = rest.iter().find_map(|second| {
+        // An empty list means all namespaces.
+        let shared = match (first.namespaces(), second.namespaces()) {
+            (a, b) if a.is_empty() && b.is_empty() => "all namespaces".to_owned(),
+            (all, some) | (some, all) if all.is_empty() => format!("namespace {}", some.first()?),
+            (a, b) => format!("namespace {}", a.iter().find(|it| b.contains(it))?),
+        };
+        let [first, second] = [first, second].map(|it| place(&it.deployment));
+        Some(format!("releases {first} and {second} both serve {shared}"))
+    });
+    with_first.or_else(|| overlap(rest))
 }
 
 impl Release {
@@ -38,6 +53,12 @@ impl Release {
             Some(_) => " from the webhook in the controller",
             None => " from a mutating admission policy",
         }
+    }
+
+    /// Returns the port of the webhook, if the controller serves one.
+    pub(super) fn webhook_port(&self) -> Option<u16> {
+        let address: SocketAddr = self.argument("--webhook-addr")?.parse().ok()?;
+        Some(address.port())
     }
 
     /// Namespace and name of the controller's ServiceAccount.
@@ -95,5 +116,46 @@ impl Release {
         let remedy =
             "nothing is granted until a controller leads; the logs of the controllers say more";
         Finding::failed("leader", found, remedy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn release(argument: &str) -> Release {
+        let deployment = json!({"metadata": {"name": "sluice", "namespace": "ops"}, "spec": {"selector": {},
+            "template": {"spec": {"containers": [{"name": "controller", "args": [argument]}]}}}});
+        Release::of(serde_json::from_value(deployment).unwrap())
+    }
+
+    #[test]
+    fn releases_conflict_only_if_they_share_a_namespace() {
+        for (served, shared) in [
+            (&[""][..], None),
+            (&["a,b", "c", "d"], None),
+            (&["a", "b,c", "d,c"], Some("namespace c")),
+            (&["", "b"], Some("namespace b")),
+            (&["a", ""], Some("namespace a")),
+            (&["", ""], Some("all namespaces")),
+        ] {
+            let releases = served
+                .iter()
+                .map(|it| release(&format!("--namespaces={it}")));
+            let expected =
+                shared.map(|it| format!("releases ops/sluice and ops/sluice both serve {it}"));
+            assert_eq!(overlap(&releases.collect::<Vec<_>>()), expected);
+        }
+    }
+
+    #[test]
+    fn the_webhook_port_comes_from_the_arguments() {
+        assert_eq!(
+            release("--webhook-addr=[::]:9443").webhook_port(),
+            Some(9443)
+        );
+        assert_eq!(release("controller").webhook_port(), None);
     }
 }

@@ -86,6 +86,7 @@ pub(super) async fn limits_and_pods(asked: &Site) -> Vec<Finding> {
     }
     let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
     let mut findings = vec![limits];
+    findings.extend(super::holders::awaiting_proof(asked, &found).await);
     findings.extend(pods(asked, found, &holders).await);
     findings.extend(unguarded);
     findings

@@ -17,7 +17,7 @@ use super::watches::Live;
 use crate::cli::look::events::{self, Word};
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::{Server, pods};
-use crate::cli::why::rollout;
+use crate::cli::why::{holders, rollout};
 use crate::ledger::{HolderKind, Name, Uid};
 
 /// How often this is read again while a view shows it.
@@ -134,10 +134,12 @@ impl Live {
             clock: self.clock.clone(),
             namespace: place.0.to_string(),
         };
-        let (said, advice) = tokio::join!(
+        let (said, advice, blocking) = tokio::join!(
             events::last(&self.client, [asked]),
             rollout::advice(&server, &read, &picture.snapshot),
+            holders::blocking(&server, &read, &picture.snapshot),
         );
+        let advice = advice.into_iter().chain(blocking).reduce(|a, b| a + &b);
         self.keep(|known| {
             let is_new = known.more.advice.get(uid) != advice.as_ref();
             match advice {

@@ -4,6 +4,7 @@
 use kube::Client;
 use kube::api::{DynamicObject, ListParams};
 
+use super::health::Health;
 use super::request::{self, RequestRead};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
@@ -32,6 +33,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
         template: None,
         unscheduled: None,
         other_gates: Vec::new(),
+        health: Health::default(),
         said: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),
         view,
     }

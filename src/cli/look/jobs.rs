@@ -9,6 +9,7 @@ use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
 use super::events::Word;
+use super::health::Health;
 use super::request::{self, RequestRead};
 use super::workload;
 use crate::api::{self, names};
@@ -76,6 +77,7 @@ pub(in crate::cli) fn read(
         said: failure(object, &view),
         unscheduled: None,
         other_gates: Vec::new(),
+        health: Health::default(),
         view,
     })
 }

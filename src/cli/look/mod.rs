@@ -8,6 +8,7 @@
 //! - [`request`], [`pods`], [`claims`], [`jobs`]: reading waiting requests and holders; [`workload`]: the owners of
 //!   pods.
 //! - [`events`]: what a controller has reported about pods; [`told`]: why a request waits, the same in all commands.
+//! - [`unhealthy`], [`health`]: holders that have terminated, cannot start, or are on a node that is not ready.
 //! - [`remedy`]: the command that helps a request that cannot start.
 //! - [`snapshot`]: everything that decides which request is next, in a ledger that grants nothing.
 //! - [`rows`], [`words`]: what is shown of a limit; ages, modes and amounts as words.
@@ -18,6 +19,7 @@
 pub(super) mod claims;
 pub(super) mod controllers;
 pub(super) mod events;
+pub(super) mod health;
 pub(super) mod jobs;
 pub(super) mod kind;
 mod kuberc;
@@ -32,6 +34,7 @@ pub(super) mod server;
 pub(super) mod snapshot;
 pub(super) mod target;
 pub(super) mod told;
+pub(super) mod unhealthy;
 pub(super) mod waiting;
 pub(super) mod words;
 pub(super) mod workload;

@@ -6,6 +6,7 @@ use kube::Client;
 use kube::api::{DynamicObject, ListParams};
 
 use super::events::Word;
+use super::health::Health;
 use super::request::{self, Facts, Places, RequestRead};
 use super::workload::{self, Made, Workload};
 use crate::api::{self, names};
@@ -25,7 +26,10 @@ pub(in crate::cli) fn read(
 ) -> Result<RequestRead, String> {
     let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
     let wire = serde_json::from_value(value).map_err(|error| error.to_string())?;
-    Ok(read_wire(wire, priority_max))
+    Ok(RequestRead {
+        health: Health::of(object),
+        ..read_wire(wire, priority_max)
+    })
 }
 
 /// The same for a pod that is already parsed. Callers that read thousands of pods use this.
@@ -57,6 +61,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         said,
         unscheduled,
         other_gates,
+        health: Health::default(),
         view,
     }
 }

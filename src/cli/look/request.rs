@@ -10,6 +10,7 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::events::Word;
+use super::health::Health;
 use super::kind::is_meant;
 use super::workload::Workload;
 use super::{claims, jobs, pods, server, words};
@@ -43,6 +44,8 @@ pub(in crate::cli) struct RequestRead {
     pub(in crate::cli) unscheduled: Option<String>,
     /// The scheduling gates that other controllers have put on the pod.
     pub(in crate::cli) other_gates: Vec<String>,
+    /// Symptoms of a pod that is not doing its work. Only [`pods::read`] fills them in.
+    pub(in crate::cli) health: Health,
 }
 
 /// Namespace and name of each request that is looked up.

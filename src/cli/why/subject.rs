@@ -228,7 +228,7 @@ async fn workload_called(server: &Server, name: &str) -> Option<Workload> {
 fn named(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
     request::spelled(text).ok_or_else(|| {
         CliError::Usage(format!(
-            "{text} does not name a pod, claim or workload: write NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME or sts/NAME, and its namespace with -n"
+            "{text} does not name a pod, claim or workload: write NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME, and its namespace with -n"
         ))
     })
 }
@@ -292,6 +292,14 @@ async fn read_named(
             "; a claim is deleted a while after it has ended, and a Job is named with its kind: job/NAME",
         ),
     };
+    let leases = match kind {
+        Some(HolderKind::Claim | HolderKind::Job) => String::new(),
+        Some(HolderKind::Pod) | None => super::holders::of_missing_pod(server, name).await,
+    };
+    if !leases.is_empty() {
+        let message = format!("pod {namespace}/{name} does not exist{leases}");
+        return Err(CliError::Missing(message));
+    }
     Err(CliError::Missing(format!(
         "{what} {namespace}/{name} does not exist; `kubectl get {plural} -n {namespace}` lists them, and -n chooses another namespace{ended}"
     )))

@@ -299,7 +299,7 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         return ("Ended", reason.into(), text);
     }
     let text = format!("it has ended ({phase}); {}", kept.join("; "));
-    ("Ended", "AwaitingProof".into(), text)
+    ("Ended", super::holders::AWAITING_PROOF.into(), text)
 }
 
 /// Every lease of a holder. The flag says whether a lease is in the list `adopted` of a status.

@@ -25,6 +25,7 @@ mod run;
 mod server;
 mod told;
 mod ui;
+mod unhealthy;
 
 use serde_json::Value;
 

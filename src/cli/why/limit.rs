@@ -1,0 +1,63 @@
+//! `sluice why lock/NAME` and `sluice why climit/NAME`: the state of a limit or lock, and the problems of its holders.
+//! Tested in `tests/it/cli/unhealthy.rs`.
+
+use serde::Serialize;
+
+use super::holders::AWAITING_PROOF;
+use crate::cli::error::CliError;
+use crate::cli::look::target::anywhere;
+use crate::cli::look::{Server, kind, limits, rows, unhealthy, words};
+use crate::cli::output::{self, Output};
+use crate::cli::table::printable;
+use crate::ledger::{LimitKey, Micros};
+
+/// The output for a limit or lock.
+#[derive(Debug, Serialize)]
+struct Explanation {
+    kind: String,
+    namespace: String,
+    name: String,
+    /// `AwaitingProof`, or the reason of the condition `Ready`.
+    reason: String,
+    message: String,
+    notes: Vec<String>,
+}
+
+pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Result<(), CliError> {
+    let object = limits::get(server, key).await?;
+    let now = Micros(server.clock.micros());
+    let limit = limits::read(key.kind, object, now);
+    let report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
+    let mut notes = server.warnings([key.namespace.as_str()]).await;
+    if report.unread > 0 {
+        let pods = words::counted(report.unread, "holder pod");
+        notes.push(format!("failed to read {pods}; check your permissions"));
+    }
+    let row = rows::limit(&limit);
+    let holders = words::counted(rows::entries(&limit).count(), "holder");
+    let mut lines = vec![format!("{holders}, {} waiting", row.waiting)];
+    lines.extend((row.ready != Some(true)).then_some(row.message));
+    lines.extend(unhealthy::messages(&report.unhealthy));
+    let explanation = Explanation {
+        kind: kind::resource(key.kind).kind,
+        namespace: row.namespace,
+        name: row.name,
+        reason: match report.unhealthy.iter().any(|it| it.needs_proof) {
+            true => AWAITING_PROOF.to_owned(),
+            false if row.reason.is_empty() => "NoController".to_owned(),
+            false => row.reason,
+        },
+        message: lines.join("; "),
+        notes,
+    };
+    output.one(&explanation, || {
+        output::warn(&explanation.notes);
+        let lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
+        let here = anywhere(key);
+        format!(
+            "{key}: {}\n{}\n`sluice holders {here}` lists the holders, `sluice queue {here}` the queue\n",
+            explanation.reason,
+            lines.join("\n")
+        )
+    })
+}
