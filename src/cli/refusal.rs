@@ -21,7 +21,7 @@ pub(super) fn said(error: &kube::Error) -> String {
         401 => "; log in again, or choose another --context",
         403 if message.contains("ValidatingAdmissionPolicy") => "",
         403 if !message.contains(names::GROUP) => {
-            "; a cluster administrator can give you that right, as the role view does for reading"
+            "; ask a cluster administrator for this permission"
         }
         403 => {
             "; a cluster administrator can give you the role sluice-viewer (to read) or sluice-admin (to change)"
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_refusal_says_what_to_do() {
         for (code, message, remedy) in [
-            (403, "pods is forbidden", "the role view"),
+            (403, "pods is forbidden", "for this permission"),
             (
                 403,
                 "cannot list resource \"locks\" in API group \"sluice.dev\"",

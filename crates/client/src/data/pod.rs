@@ -39,7 +39,7 @@ pub struct Pod {
     container: String,
 }
 
-/// The environment does not say which pod this is.
+/// The environment does not say which pod this is. Set the variables, or use [`Pod::new`].
 ///
 /// ```
 /// let unknown = sluice::client::Pod::from_env().unwrap_err();
@@ -48,7 +48,7 @@ pub struct Pod {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "which pod is this? {0} is not set: set in its manifest SLUICE_POD_NAME and SLUICE_POD_UID by the downward API \
-     (fieldRef metadata.name, metadata.uid) and SLUICE_CONTAINER to the container's name, or pass a Pod"
+     (fieldRef metadata.name, metadata.uid) and SLUICE_CONTAINER to the container's name"
 )]
 pub struct PodUnknown(&'static str);
 
