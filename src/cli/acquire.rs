@@ -55,10 +55,10 @@ have exited too (Linux only). Programs in their own session (`setsid`) do not co
 second of PID can be missed, or count for only one lease; `--export` prevents that. You need no EXIT trap. A trap that releases
 also runs when the script is killed while its program is still running, so call `wait` in it before `sluice release`.
 
-If the slots are lost, or the background process is killed, PID and its programs are sent a TERM (on systems other than Linux,
-only PID). In an interactive shell, only programs that were started after `sluice acquire` get it. The first process of a
-container gets it only if it has a trap for it. Programs that ignore TERM, or have their own session, continue without the
-slots; `sluice run` stops these too. Programs of another user (`sudo`) cannot be stopped.
+If the slots are lost, or the background process is killed, PID and its programs are sent a TERM. In an interactive shell, and
+on macOS, only programs that were started after `sluice acquire` get it; on macOS, their parent must still be running. The first
+process of a container gets it only if it has a trap for it. Programs that ignore TERM, or have their own session, continue
+without the slots; `sluice run` stops these too. Programs of another user (`sudo`) cannot be stopped.
 
 Scripts that your script starts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` in them releases nothing.
 To let such a script release the claim, pass it the name as an argument, or use `sluice release claim/NAME` in it.

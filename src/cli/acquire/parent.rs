@@ -5,6 +5,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 
+use crate::cli::run::platform;
 use crate::cli::run::processes::{self, Identity, Process};
 use crate::cli::run::signals::{handles, ignores};
 
@@ -21,7 +22,8 @@ impl Parent {
         let pid = Pid::from_raw(pid);
         let process = Self {
             pid,
-            started: started(pid),
+            // Elsewhere, every poll of `lives` would start `ps`.
+            started: platform::is_linux().then(|| started(pid)).flatten(),
         };
         process.lives().then_some(process)
     }
@@ -55,7 +57,9 @@ impl Parent {
     /// jobs too: there only those count that were started after the keeper.
     fn runs(&self, is_interactive: bool, since: u64) -> Vec<Pid> {
         let mut runs = descendants(self.pid);
-        runs.retain(|it| !is_interactive || started(*it) > Some(since));
+        // `ps` reports whole seconds, and a script usually starts its first program in the same second as the keeper.
+        let is_newer = |start| start > since || start == since && !platform::is_linux();
+        runs.retain(|it| !is_interactive || started(*it).is_some_and(is_newer));
         runs
     }
 }
@@ -78,9 +82,8 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
         is_dropped = ignores == Some(false)
             && script.pid.as_raw() == 1
             && handles(script.pid, Signal::SIGTERM) == Some(false);
-        if let Some(is_interactive) = ignores {
-            programs.extend(script.runs(is_interactive, since));
-        }
+        // Without `/proc`, any shell may be an interactive one.
+        programs.extend(script.runs(ignores.unwrap_or(true), since));
         let _ = kill(script.pid, Signal::SIGTERM);
     }
     // Many programs treat a second TERM as a request to abort their cleanup.
@@ -105,9 +108,6 @@ pub(super) fn own_start() -> u64 {
 
 /// When the process started. `None` if that cannot be read, or if the process is a zombie.
 fn started(pid: Pid) -> Option<u64> {
-    if !cfg!(target_os = "linux") {
-        return None;
-    }
     let process = Process::of(pid).filter(|it| !it.has_ended());
     process?.started
 }

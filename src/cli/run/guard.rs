@@ -5,8 +5,8 @@
 //! - When the command ends, the guardian reports how, and ends when `sluice` has read that. Processes that the command
 //!   leaves behind continue to run. If a signal killed the command, the report waits for them ([`super::survivors`]).
 //! - When the slots are lost, or `sluice` is gone, the guardian asks the command and all processes that it has started
-//!   to end, and kills them before others can hold the slots. Orphans become children of the guardian, so it finds them
-//!   even in other process groups. It reports processes that it may not signal ([`super::reach`]).
+//!   to end, and kills them before others can hold the slots. It finds orphans too, even in other process groups
+//!   ([`Descendants`]). It reports processes that it may not signal ([`super::reach`]).
 //! - Signals that only `sluice` has received are passed on to the command ([`super::heard`]).
 //!
 //! The guardian never talks to the cluster: slots that nothing releases become free when the lease expires. Tested as a
@@ -29,12 +29,12 @@ use nix::unistd::{Pid, close, dup2_stderr, dup2_stdin, dup2_stdout, getpgid, set
 use super::clock;
 use super::deadlines::{Due, Watch};
 use super::heard::{By, Hearing};
-use super::processes::{self, Process};
+use super::processes::{self, Descendants, Process};
 use super::reach::Reach;
 use super::survivors::Survivors;
 use super::witness::Witness;
 use super::words::{self, ChildOrder, Step, Word, messages};
-use super::{descriptors, signals};
+use super::{descriptors, platform, signals};
 use crate::cli::exit;
 use crate::cli::output;
 use crate::client::LockedName;
@@ -116,13 +116,13 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
     let (tell, news) = sync_channel(NEWS_MAX);
     let told = tell.clone();
     std::thread::spawn(move || listen(input, &told));
-    std::thread::spawn(move || follow(&tell));
+    std::thread::spawn(move || follow(command, &tell));
     let guard = Guard {
         sluice,
         command,
         ended: None,
         has_told: false,
-        claim: order.claim,
+        descendants: Descendants::new(Pid::this(), &order.claim),
         watch: Watch::new(order.deadlines),
         has_lost: false,
         reach: Reach::new(clock::now()),
@@ -174,10 +174,12 @@ fn listen(words: BufReader<File>, tell: &SyncSender<Heard>) {
 }
 
 /// Reports changes of the command, and reaps every process that becomes a child of this one.
-fn follow(tell: &SyncSender<Heard>) {
+fn follow(command: Pid, tell: &SyncSender<Heard>) {
     let flags = WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
     loop {
         let news = match waitpid(None, Some(flags)) {
+            // Reporting the exit of `ps` would cause another scan, which starts `ps` again.
+            Ok(status) if !platform::is_linux() && status.pid() != Some(command) => continue,
             Ok(status) => Heard::Child(status),
             Err(Errno::ECHILD) => {
                 // If the command has ended without a word, its exit code is not known.
@@ -200,7 +202,7 @@ struct Guard {
     /// How the command has ended, if it has.
     ended: Option<Step>,
     has_told: bool,
-    claim: String,
+    descendants: Descendants,
     watch: Watch,
     /// `sluice` has reported that the slots are lost, has requested a stop, or is gone.
     has_lost: bool,
@@ -241,6 +243,7 @@ impl Guard {
                 Err(_) => {}
             }
             self.pass_on();
+            self.descendants.refresh();
             if self.reach.is_due(clock::now()) {
                 let refused = processes::beyond_reach(&self.left());
                 self.refused(refused);
@@ -267,7 +270,8 @@ impl Guard {
         if self.has_told || !matches!(self.ended, Some(Step::Killed(_))) {
             return false;
         }
-        let Some(survivor) = self.survivors.find(&self.left()) else {
+        let left = self.left();
+        let Some(survivor) = self.survivors.find(&left) else {
             return false;
         };
         if self.survivors.should_report() {
@@ -292,13 +296,11 @@ impl Guard {
 
     /// Whether the guardian can end: the command was asked to end, and has ended with all processes that it has
     /// started, as far as they can be ended.
-    fn is_over(&self) -> bool {
-        let is_left = || {
-            self.left()
-                .iter()
-                .any(|it| !self.reach.refused.contains(it))
-        };
-        self.ended.is_some() && self.watch.has_asked() && (self.kills > KILLS_MAX || !is_left())
+    fn is_over(&mut self) -> bool {
+        if self.ended.is_none() || !self.watch.has_asked() {
+            return false;
+        }
+        self.kills > KILLS_MAX || self.left().iter().all(|it| self.reach.refused.contains(it))
     }
 
     /// Notes which processes may not be signalled, and reports the first one.
@@ -309,9 +311,9 @@ impl Guard {
     }
 
     /// The command and the processes that it has started, as far as they still run.
-    fn left(&self) -> Vec<Pid> {
+    fn left(&mut self) -> Vec<Pid> {
         let witness = self.witness.as_ref().map(|it| it.id());
-        let mut left = processes::started_by(Pid::this(), &self.claim);
+        let mut left = self.descendants.running();
         left.retain(|it| u32::try_from(it.as_raw()).ok() != witness);
         if self.ended.is_none() && !left.contains(&self.command) {
             left.push(self.command);

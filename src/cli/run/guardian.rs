@@ -15,6 +15,7 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::Pid;
 use tokio::sync::mpsc;
 
+use super::platform;
 use super::processes::Process;
 use super::words::{ChildOrder, Step, Word, line, messages};
 
@@ -93,7 +94,7 @@ fn spawn(
 
 /// Starts this binary again, even if its file was replaced or deleted.
 pub(in crate::cli) fn itself() -> Command {
-    let path = if cfg!(target_os = "linux") {
+    let path = if platform::is_linux() {
         "/proc/self/exe".into()
     } else {
         std::env::current_exe().unwrap_or_else(|_| "sluice".into())

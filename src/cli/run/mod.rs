@@ -9,7 +9,8 @@
 //! - [`signals`], [`heard`], [`witness`]: which signals the command gets, and which of them have already reached it;
 //! - [`processes`], [`reach`]: the processes that the command has started, and those that may not be signalled;
 //!   [`descriptors`]: the files that are open for the command alone;
-//! - [`deadlines`], [`clock`]: until when it may run.
+//! - [`deadlines`], [`clock`]: until when it may run;
+//! - [`platform`]: the choice between the code paths for Linux and macOS.
 //!
 //! The controller decides about slots, not this module. Tested on the real control plane (`tests/it/cli/run.rs`).
 
@@ -22,6 +23,7 @@ pub(super) mod guard;
 pub(super) mod guardian;
 mod heard;
 pub(super) mod held;
+pub(super) mod platform;
 pub(super) mod processes;
 mod reach;
 mod refused;
@@ -52,7 +54,8 @@ as CMD ends. The slots are released then; processes that CMD leaves behind go on
 If a signal kills CMD, `sluice` first holds the slots until the processes that CMD started have exited, except those in their
 own session. Another Ctrl-C or TERM stops them.
 If the slots are lost, Sluice sends CMD and all that it has started a TERM, and a KILL before anyone else can get the
-slots. This works even if `sluice` itself is stopped or killed.
+slots. This works even if `sluice` itself is stopped or killed. On macOS, Sluice can miss a process whose parent exited
+within two seconds of starting it, unless `ps -E` shows SLUICE_CLAIM in its environment.
 Sluice cannot stop what runs as another user. `sluice lock production -- sudo ./deploy.sh` says so at the start, and goes on if
 the slots are lost. Start `sluice` itself with `sudo` instead.
 If you suspend CMD with Ctrl-Z, continue it before the lease expires, or it is stopped.";

@@ -3,8 +3,8 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use nix::sys::signal::{SigSet, SigmaskHow, Signal, raise};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::platform;
 use crate::cli::error::CliError;
 
 /// Most signals that are buffered.
@@ -240,7 +241,33 @@ pub(in crate::cli) fn end_by(signal: i32) {
 
 /// The signals that this process ignores, as a mask. Empty if that cannot be read.
 fn ignored() -> u64 {
-    mask("self", "SigIgn:").unwrap_or(0)
+    static PROBED: OnceLock<u64> = OnceLock::new();
+    match platform::is_linux() {
+        true => mask("self", "SigIgn:").unwrap_or(0),
+        false => *PROBED.get_or_init(|| probe_ignored(&[])),
+    }
+}
+
+/// Finds ignored signals without `/proc`, and without `sigaction`, which is unsafe. A child inherits them, and a POSIX shell
+/// cannot trap a signal that was ignored when it started. Tests start the shell through `wrapper`.
+fn probe_ignored(wrapper: &[&str]) -> u64 {
+    let probed = HEARD.into_iter();
+    let probed = probed.filter(|it| !matches!(it, Signal::SIGCONT | Signal::SIGWINCH));
+    let numbers: Vec<String> = probed.clone().map(|it| (it as i32).to_string()).collect();
+    let script = format!(
+        r#"for s in {}; do trap "echo $s" $s; kill -$s $$; done; echo done"#,
+        numbers.join(" ")
+    );
+    let command = [wrapper, &["/bin/sh", "-c", &script]].concat();
+    let output = command
+        .split_first()
+        .and_then(|(program, rest)| platform::output(program, rest));
+    let Some((_, trapped)) = output.filter(|it| it.1.lines().any(|it| it == "done")) else {
+        return 0;
+    };
+    let ignored =
+        probed.filter(|signal| !trapped.lines().any(|it| it.parse() == Ok(*signal as i32)));
+    ignored.fold(0, |mask, it| mask | bit(it))
 }
 
 /// Whether a process has a handler for a signal. `None` if the system does not tell.
@@ -267,6 +294,9 @@ pub(super) fn until_taken(pid: nix::unistd::Pid, signal: Signal) {
 }
 
 fn mask(process: &str, name: &str) -> Option<u64> {
+    if !platform::is_linux() {
+        return None;
+    }
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|it| it.strip_prefix(name))?;
     u64::from_str_radix(line.trim(), 16).ok()
@@ -285,6 +315,15 @@ fn bit(signal: Signal) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shell_reveals_the_ignored_signals() {
+        let inherited = probe_ignored(&[]);
+        assert!(!is_in(inherited, Signal::SIGTERM));
+        let ignoring = ["/bin/sh", "-c", r#"trap "" HUP QUIT USR1; exec "$@""#, "sh"];
+        let added = bit(Signal::SIGHUP) | bit(Signal::SIGQUIT) | bit(Signal::SIGUSR1);
+        assert_eq!(probe_ignored(&ignoring), inherited | added);
+    }
 
     #[test]
     fn the_first_signal_has_the_lowest_bit() {

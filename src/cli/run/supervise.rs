@@ -16,7 +16,7 @@ use tokio::time::MissedTickBehavior;
 use super::deadlines::Deadlines;
 use super::guardian::Guardian;
 use super::held::Held;
-use super::processes::{self, Process};
+use super::processes::{self, Descendants, Process};
 use super::signals::{self, Signals};
 use super::words::{ChildOrder, Step, Word};
 use super::{clock, descriptors};
@@ -87,7 +87,7 @@ pub(super) async fn supervise(
 /// A running command.
 struct Run {
     guardian: Guardian,
-    claim: String,
+    descendants: Descendants,
     deadlines: Deadlines,
     /// Why the slots are lost. `None` if they are not.
     lost: Option<String>,
@@ -124,7 +124,7 @@ impl Run {
         }
         Ok(Self {
             guardian,
-            claim: order.claim,
+            descendants: Descendants::new(Pid::this(), &order.claim),
             deadlines: order.deadlines,
             lost: None,
             is_overdue: false,
@@ -195,6 +195,7 @@ impl Run {
 
     /// Checks the lease, and tells the guardian about renewals. Kills the command if the guardian is late.
     fn look(&mut self, held: &Held) {
+        self.descendants.refresh();
         if self.lost.is_some() {
             let is_late = clock::now() >= self.deadlines.kill_at.after(LATE);
             // A guardian that works, and has reported a process that cannot be stopped, waits for that process.
@@ -211,8 +212,8 @@ impl Run {
         }
     }
 
-    fn left(&self) -> Vec<Pid> {
-        processes::started_by(Pid::this(), &self.claim)
+    fn left(&mut self) -> Vec<Pid> {
+        self.descendants.running()
     }
 
     /// Stops the command, because the guardian has ended first, by a KILL or for lack of memory. No command may run

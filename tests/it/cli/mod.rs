@@ -18,6 +18,7 @@ mod lost;
 mod options;
 mod outlive;
 mod pod;
+mod portable;
 mod recipes;
 mod release;
 mod report;
