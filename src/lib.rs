@@ -31,6 +31,10 @@ pub mod blocking;
 pub mod bridge {
     pub use sluice_bridge::*;
 }
+#[cfg(test)]
+#[path = "../build.rs"]
+#[expect(dead_code, reason = "only Cargo calls its `main`")]
+mod build;
 #[cfg(feature = "cli")]
 pub mod cli;
 #[cfg(feature = "controller")]
