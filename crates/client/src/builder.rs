@@ -283,8 +283,32 @@ impl std::fmt::Debug for ClientBuilder {
 /// The host and the process, for people to read.
 fn default_holder() -> String {
     let variable = std::env::var("HOSTNAME").ok().filter(|it| !it.is_empty());
-    let host = variable.or_else(|| std::fs::read_to_string("/proc/sys/kernel/hostname").ok());
+    let host = variable.or_else(host_name);
     let named = host.as_deref().map_or("unknown host", str::trim);
     let short: String = named.chars().take(200).collect();
     format!("{short}, process {}", std::process::id())
+}
+
+/// Returns the kernel's host name. Most shells do not export `HOSTNAME`.
+fn host_name() -> Option<String> {
+    #[cfg(unix)]
+    let name = Some(
+        rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned(),
+    );
+    #[cfg(not(unix))]
+    let name = std::env::var("COMPUTERNAME").ok();
+    name.filter(|it| !it.is_empty())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    #[test]
+    fn the_host_name_is_that_of_uname() {
+        let uname = std::process::Command::new("uname").arg("-n").output();
+        let expected = String::from_utf8(uname.unwrap().stdout).unwrap();
+        assert_eq!(super::host_name().as_deref(), Some(expected.trim()));
+    }
 }

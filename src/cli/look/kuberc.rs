@@ -34,16 +34,26 @@ struct Entry {
 
 /// Refuses this plugin if the user's `kuberc` does not allow it.
 pub(super) fn permit(plugin: &str) -> Result<(), CliError> {
-    let Some(file) = file() else {
-        return Ok(());
-    };
-    let text = match read(&file) {
+    file().map_or(Ok(()), |(file, is_named)| {
+        permit_by(plugin, &file, is_named)
+    })
+}
+
+/// Applies the policy in `file`. Like kubectl, fails if the file is missing although `KUBERC` names it.
+fn permit_by(plugin: &str, file: &Path, is_named: bool) -> Result<(), CliError> {
+    let text = match read(file) {
         Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(refused(plugin, &file, &error.to_string())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_named => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(CliError::Usage(format!(
+                "failed to read the policy for credential plugin {plugin}: KUBERC names {}, which does not exist; correct KUBERC, or set it to off",
+                file.display()
+            )));
+        }
+        Err(error) => return Err(refused(plugin, file, &error.to_string())),
     };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    judge(&text, plugin, &path).map_err(|why| refused(plugin, &file, &why))
+    judge(&text, plugin, &path).map_err(|why| refused(plugin, file, &why))
 }
 
 fn refused(plugin: &str, file: &Path, why: &str) -> CliError {
@@ -53,16 +63,17 @@ fn refused(plugin: &str, file: &Path, why: &str) -> CliError {
     ))
 }
 
-/// The file that kubectl reads: `KUBERC`, else `~/.kube/kuberc`. `None` if the user has turned it off.
-fn file() -> Option<PathBuf> {
+/// The file that kubectl reads: `KUBERC`, else `~/.kube/kuberc`, and whether `KUBERC` names it. `None` if the user has
+/// turned it off.
+fn file() -> Option<(PathBuf, bool)> {
     let off = |name: &str, value: &str| std::env::var_os(name).is_some_and(|it| it == value);
     if off("KUBECTL_KUBERC", "false") || off("KUBERC", "off") {
         return None;
     }
     let named = std::env::var_os("KUBERC").filter(|it| !it.is_empty());
     named
-        .map(PathBuf::from)
-        .or_else(|| Some(std::env::home_dir()?.join(".kube").join("kuberc")))
+        .map(|it| (PathBuf::from(it), true))
+        .or_else(|| Some((std::env::home_dir()?.join(".kube").join("kuberc"), false)))
 }
 
 fn read(file: &Path) -> io::Result<String> {
@@ -124,6 +135,14 @@ fn found(program: &str, path: &OsStr) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_file_is_an_error_only_if_kuberc_names_it() {
+        let missing = Path::new("/none/kuberc");
+        assert!(permit_by("sh", missing, false).is_ok());
+        let error = permit_by("sh", missing, true).unwrap_err().to_string();
+        assert!(error.contains("KUBERC names /none/kuberc"), "{error}");
+    }
 
     #[test]
     fn plugins_run_as_kubectl_lets_them() {

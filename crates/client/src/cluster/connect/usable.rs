@@ -119,8 +119,9 @@ fn proxy_of_environment(
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Option<Uri>, String> {
     let said = |name: &str| {
-        let said = variable(name).or_else(|| variable(&name.to_lowercase()));
-        said.filter(|text| !text.is_empty())
+        // As in Go, an empty variable does not hide the lower-case one.
+        let non_empty = |name: &str| variable(name).filter(|text| !text.is_empty());
+        non_empty(name).or_else(|| non_empty(&name.to_lowercase()))
     };
     let named = match server.scheme_str() {
         Some("https") => said("HTTPS_PROXY"),
@@ -133,6 +134,10 @@ fn proxy_of_environment(
         return Ok(None);
     };
     let excepted = said("NO_PROXY").unwrap_or_default();
+    // The matcher applies `*` to host names only; Go applies it to IP addresses too.
+    if excepted.split(',').any(|it| it.trim() == "*") {
+        return Ok(None);
+    }
     let excepted = excepted
         .split(',')
         .filter_map(|it| exception(it.trim(), server));
@@ -323,5 +328,19 @@ mod tests {
         assert_eq!(proxy("https://[fd00::1]:6443", "fd00::/8"), None);
         assert_eq!(proxy("https://127.0.0.1:6443", ""), None);
         assert_eq!(proxy("http://api.example:8080", ""), None);
+        assert_eq!(proxy("https://192.0.2.1", "*"), None);
+        assert_eq!(proxy("https://[fd00::1]", "localhost, *"), None);
+    }
+
+    #[test]
+    fn an_empty_proxy_variable_does_not_hide_the_lower_case_one() {
+        let variable = |name: &str| match name {
+            "https_proxy" => Some("proxy.example:3128".to_owned()),
+            "no_proxy" => Some("direct.example".to_owned()),
+            _ => Some(String::new()),
+        };
+        let proxy = |server| proxy_of_environment(&Uri::from_static(server), &variable).unwrap();
+        assert!(proxy("https://api.example").is_some());
+        assert_eq!(proxy("https://direct.example"), None);
     }
 }
