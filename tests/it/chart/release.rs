@@ -87,7 +87,9 @@ impl Stage {
             .unwrap();
         let after = self.release().await;
         let changed: Vec<&String> = after.iter().filter(|line| !before.contains(line)).collect();
-        assert_eq!(changed, ["Deployment sluice 2"]);
+        // The hint about a claim's priority contains the maximum.
+        let hint = "ValidatingAdmissionPolicy sluice-claim-hint 2";
+        assert_eq!(changed, ["Deployment sluice 2", hint]);
     }
 
     async fn people_have_their_roles(&self) {
