@@ -89,9 +89,11 @@ impl KubeTransport {
         let is_patch = method == Method::PATCH;
         let content_type = if is_patch { JSON_PATCH } else { JSON };
         let request = apiserver::call(&self.client, method, path, content_type, body);
+        let in_flight = self.reach.sending();
         let answer = within(REQUEST_TIMEOUT, request).await;
-        let answered = matches!(answer, Ok(Ok(_) | Err(kube::Error::Api(_))));
-        self.reach.note(answered);
+        if matches!(answer, Ok(Ok(_) | Err(kube::Error::Api(_)))) {
+            in_flight.responded();
+        }
         answer
     }
 

@@ -5,7 +5,7 @@
 //! first request that is answered again restarts the watches. Decides nothing about slots. Tested below and by
 //! `tests/it/faults/outage.rs`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -15,35 +15,74 @@ use tokio::time::Instant;
 
 use crate::election::changed;
 
-/// It is an outage when no request was answered for this long.
+/// Shortest time without any response that counts as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
-/// Whether requests are answered.
+/// Tracks whether the API server responds.
 #[derive(Clone, Debug)]
 pub(super) struct Reach {
-    unanswered_since: Arc<Mutex<Option<Instant>>>,
+    state: Arc<Mutex<State>>,
     /// Number of outages that have ended.
     outages: Arc<watch::Sender<u64>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last_response: Option<Instant>,
+    /// When the first request was sent that has failed since the last response.
+    failing_since: Option<Instant>,
+}
+
+/// A request in flight. If it is dropped without a response, it counts as failed: callers also cancel requests with timeouts
+/// of their own.
+pub(super) struct InFlight<'a> {
+    reach: &'a Reach,
+    sent: Instant,
+}
+
+impl InFlight<'_> {
+    /// Records a response. An error status from the server is a response too.
+    pub(super) fn responded(self) {
+        let mut state = self.reach.state();
+        state.last_response = Some(Instant::now());
+        let was_outage = |since: Instant| since.elapsed() >= OUTAGE_MIN;
+        if state.failing_since.take().is_some_and(was_outage) {
+            let outages = &self.reach.outages;
+            outages.send_modify(|count| *count = count.wrapping_add(1));
+        }
+        drop(state);
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        let mut state = self.reach.state();
+        // One request can hang, in a webhook for example, while the server responds to others.
+        let since = state
+            .last_response
+            .map_or(self.sent, |at| at.max(self.sent));
+        state.failing_since.get_or_insert(since);
+    }
 }
 
 impl Reach {
     pub(super) fn new() -> Self {
         Self {
-            unanswered_since: Arc::default(),
+            state: Arc::default(),
             outages: Arc::new(watch::channel(0).0),
         }
     }
 
-    /// Notes whether a request was answered. An error from the server is an answer too.
-    pub(super) fn note(&self, answered: bool) {
-        let since = self.unanswered_since.lock();
-        let mut since = since.unwrap_or_else(PoisonError::into_inner);
-        let was_outage = |since: Instant| since.elapsed() >= OUTAGE_MIN;
-        if !answered {
-            since.get_or_insert_with(Instant::now);
-        } else if since.take().is_some_and(was_outage) {
-            self.outages
-                .send_modify(|count| *count = count.wrapping_add(1));
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a request is being sent.
+    pub(super) fn sending(&self) -> InFlight<'_> {
+        InFlight {
+            reach: self,
+            sent: Instant::now(),
         }
     }
 
@@ -80,12 +119,32 @@ mod tests {
                 .boxed()
         });
         assert_eq!(watch.next().await, Some(0));
-        for (answered, seconds) in [(true, 60), (false, 1), (true, 60), (false, 2), (false, 2)] {
-            reach.note(answered);
+        let mut assert_no_restart = async |seconds| {
             let silent = tokio::time::timeout(Duration::from_secs(seconds), watch.next()).await;
             assert!(silent.is_err(), "{silent:?}");
+        };
+        // One response is lost.
+        drop(reach.sending());
+        assert_no_restart(1).await;
+        reach.sending().responded();
+        // One response is slow.
+        let slow = reach.sending();
+        assert_no_restart(10).await;
+        slow.responded();
+        // One request hangs while others succeed.
+        let hanging = reach.sending();
+        for _ in 0..15 {
+            assert_no_restart(1).await;
+            reach.sending().responded();
         }
-        reach.note(true);
+        drop(hanging);
+        reach.sending().responded();
+        assert_no_restart(60).await;
+        // The only request is cancelled after seven seconds, and the next one succeeds immediately.
+        let cancelled = reach.sending();
+        assert_no_restart(7).await;
+        drop(cancelled);
+        reach.sending().responded();
         assert_eq!(watch.next().await, Some(1));
     }
 }

@@ -14,6 +14,10 @@ const TROUBLE_SECONDS: u64 = 25;
 const OUTAGE: &str = "SLUICE_OUTAGE";
 /// How soon after the server's return the next grant comes, in seconds.
 const BACK_SECONDS: u64 = 5;
+/// The controller's connect timeout. A connection that it opened just before a silent outage ended hangs for that long.
+const CONNECT_SECONDS: u64 = 4;
+/// A silent outage that ends before the timeout of a Lease request, so that no connection attempt fails.
+const BRIEF: Duration = Duration::from_secs(5);
 
 fn trouble() -> Duration {
     let seconds = std::env::var(OUTAGE).map_or(TROUBLE_SECONDS, |text| text.parse().unwrap());
@@ -32,20 +36,24 @@ async fn behind(proxy: &Proxy, world: &World, controllers: usize) {
 }
 
 /// Takes the server away in this way while `a` ends. The next grant has to come soon after the server's return.
-async fn away(plan: Plan, controllers: usize, wire: Wire) {
+async fn away(plan: Plan, controllers: usize, wire: Wire, outage: Duration) {
     let world = plan.controllers(0).begin().await;
     let proxy = Proxy::to_server(&world);
     behind(&proxy, &world, controllers).await;
     proxy.set(wire);
     world.end("a").await;
     // The length of the outage is part of the test, so this sleep waits for no condition.
-    tokio::time::sleep(trouble()).await;
+    tokio::time::sleep(outage).await;
     assert!(world.get("b").await.is_gated());
     let alone = super::SECONDS_COUNT.lock().await;
     proxy.set(Wire::Whole);
     let back = Instant::now();
+    let seconds = match wire {
+        Wire::Dead => BACK_SECONDS + CONNECT_SECONDS,
+        _ => BACK_SECONDS,
+    };
     world
-        .within(BACK_SECONDS, "the next grant", async || {
+        .within(seconds, "the next grant", async || {
             !world.get("b").await.is_gated()
         })
         .await;
@@ -63,9 +71,10 @@ async fn away(plan: Plan, controllers: usize, wire: Wire) {
 #[tokio::test]
 async fn grants_go_on_within_seconds_of_the_servers_return() {
     futures::join!(
-        away(World::plan("away"), 1, Wire::Cut),
-        away(World::plan("away-elects").elects(), 2, Wire::Cut),
-        away(World::plan("away-dead").elects(), 2, Wire::Dead),
+        away(World::plan("away"), 1, Wire::Cut, trouble()),
+        away(World::plan("away-elects").elects(), 2, Wire::Cut, trouble()),
+        away(World::plan("away-dead").elects(), 2, Wire::Dead, trouble()),
+        away(World::plan("away-brief").elects(), 1, Wire::Dead, BRIEF),
     );
 }
 

@@ -16,6 +16,7 @@ use kube::config::AuthInfo;
 use kube::{Client, Config};
 use serde_json::json;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 use tower::layer::layer_fn;
 use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
@@ -23,6 +24,9 @@ use tower::{BoxError, Service as _, ServiceExt as _};
 use super::credentials::{Certificate, Credentials, Proof, Shown};
 use super::given::impersonation;
 use crate::data::locked;
+
+/// How long an abandoned request must have waited for its connection pool to be discarded.
+const STALE_AFTER: Duration = Duration::from_secs(2);
 
 /// The server did not answer in time.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +113,17 @@ impl Door {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        let sent = send(self.connections(&proof.shown)?, request);
+        let connections = self.connections(&proof.shown)?;
+        let sent = async {
+            let mut pending = Pending {
+                door: self,
+                connections: &connections,
+                since: Some(Instant::now()),
+            };
+            let answer = send(&connections, request).await;
+            pending.since = None;
+            answer
+        };
         let Some(within) = self.answers_within else {
             return sent.await;
         };
@@ -143,6 +157,24 @@ impl Door {
     }
 }
 
+/// A request that has no response yet. If it is abandoned after [`STALE_AFTER`], the connection pool is discarded.
+///
+/// When a server or a load balancer vanishes without closing its connections, all idle connections are dead. Each of them
+/// would otherwise cost one more timeout, also after the server has returned.
+struct Pending<'a> {
+    door: &'a Door,
+    connections: &'a Connections,
+    since: Option<Instant>,
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if self.since.is_some_and(|it| it.elapsed() >= STALE_AFTER) {
+            locked(&self.door.newest).take_if(|(_, newest)| Arc::ptr_eq(newest, self.connections));
+        }
+    }
+}
+
 impl std::fmt::Debug for Door {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Door")
@@ -161,7 +193,7 @@ fn connect(config: Config) -> kube::Result<Connections> {
     Ok(Arc::new(tokio::sync::Mutex::new(connections)))
 }
 
-async fn send(connections: Connections, request: Request<Body>) -> Result<Answer, BoxError> {
+async fn send(connections: &Connections, request: Request<Body>) -> Result<Answer, BoxError> {
     let answer = connections.lock().await.ready().await?.call(request);
     answer.await
 }
