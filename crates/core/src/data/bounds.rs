@@ -160,7 +160,8 @@ pub const RATE_PATIENCE: Span = Span::seconds(2);
 pub const RECALLS_PAUSE: Span = Span(100);
 /// For how many requests one pass asks programs for slots: at most this many shapes, and this many requests of each.
 pub const RECALLS_AT_ONCE: usize = 32;
-/// How long a claim that is tried once waits for a slot that a program keeps.
+/// How long a claim that is tried once waits for a pooled slot to be recalled. The client then has [`RECALL_PATIENCE`] to
+/// release it.
 pub const TRY_PATIENCE: Span = Span(250);
 /// Refused revokes of a claim after which an operator can free its slots although its holder cannot be told.
 pub const REVOKES_REFUSED_MAX: u32 = 3;

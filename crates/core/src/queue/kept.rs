@@ -106,11 +106,6 @@ impl KeptClaims {
         sum(claims.map(|claim| claim.units(claim.copies)))
     }
 
-    /// Whether slots of a limit may be free soon for the waiting request.
-    pub(crate) fn may_come(&self, key: &LimitKey, waits: Waits<'_>, now: Tick) -> bool {
-        self.coming(key, waits, now) > 0 || self.within_reach(key, waits) > 0
-    }
-
     fn claims(&self, key: &LimitKey) -> impl Iterator<Item = &KeptClaim> {
         self.0
             .get(key)

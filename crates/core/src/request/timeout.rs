@@ -7,7 +7,8 @@
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
-    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, TRY_PATIENCE,
+    CLAIM_TIMEOUT_GRACE, CLAIM_TIMEOUT_LOOK_EVERY, CLOCK_SETTLES_AFTER, RECALL_PATIENCE,
+    TRY_PATIENCE,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, RequestAction, Span, Wants};
 use crate::messages::{Cause, Notice, timed_out};
@@ -48,8 +49,11 @@ impl Request {
                 outranked: None,
                 within,
             };
-            self.waited(context.now) < TRY_PATIENCE
-                && context.kept.may_come(key, waits, context.now.tick)
+            let waited = self.waited(context.now);
+            // A recall takes two writes and two watch events, so its round trip gets more time than the decision to recall.
+            let is_recalled = context.kept.coming(key, waits, context.now.tick) > 0;
+            is_recalled && waited < TRY_PATIENCE.plus(RECALL_PATIENCE)
+                || waited < TRY_PATIENCE && context.kept.within_reach(key, waits) > 0
         };
         let settles = || match context.why(&self.place) {
             None | Some(Cause::Unsettled | Cause::NotCounted(_) | Cause::ChildPending(_)) => true,

@@ -216,7 +216,8 @@ fn a_slot_of_one_limit_is_not_asked_for_while_another_one_stays_full() {
 
 #[test]
 fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
-    for gives_back in [false, true] {
+    // The client releases the recalled claim after this many milliseconds, or never.
+    for delay in [None, Some(0), Some(800)] {
         let mut world = world(&[("api", 1)]);
         kept(&mut world, "a", "a1", "api=1");
         world.settle(1);
@@ -225,16 +226,16 @@ fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
             (wants.timeout, wants.fail_on_timeout) = (Some(Span(0)), true);
         }
         let once = create(&mut world, view);
-        if gives_back {
-            run(&mut world, 100);
-        } else {
-            world.settle(1);
+        for _ in 0..delay.unwrap_or(1400) / 20 {
+            world.advance(20);
+            world.drain();
         }
-        let expected = match gives_back {
-            true => ClaimPhase::Granted,
-            false => ClaimPhase::TimedOut,
+        run(&mut world, 100);
+        let expected = match delay {
+            Some(_) => ClaimPhase::Granted,
+            None => ClaimPhase::TimedOut,
         };
-        assert_eq!(phase(&world, &once), Some(expected));
+        assert_eq!(phase(&world, &once), Some(expected), "{delay:?}");
     }
 }
 
