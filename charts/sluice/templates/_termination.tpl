@@ -7,9 +7,12 @@ being deleted and never had a node, or the kubelet has reported its end and ever
         && (object.status.?containerStatuses.orValue([]) + object.status.?initContainerStatuses.orValue([])
             + object.status.?ephemeralContainerStatuses.orValue([])).all(c, has(c.state) && (has(c.state.terminated)
           || (!has(c.state.running)
-            && object.status.?conditions.orValue([]).exists(d, d.type == 'Ready' && d.status == 'False'
-              && d.?reason.orValue('') in ['PodFailed', 'PodCompleted'])
-            && object.status.?conditions.orValue([]).exists(d, d.type == 'PodReadyToStartContainers' && d.status == 'False'))))
+            && object.status.?conditions.orValue([]).exists(s, s.type == 'PodReadyToStartContainers' && s.status == 'False'
+              && (object.status.conditions.exists(d, d.type == 'Ready' && d.status == 'False'
+                  && d.?reason.orValue('') in ['PodFailed', 'PodCompleted'])
+                || (has(object.metadata.deletionTimestamp) && (has(s.observedGeneration)
+                  ? s.observedGeneration >= object.metadata.?generation.orValue(0)
+                  : object.metadata.?deletionGracePeriodSeconds.orValue(1) == 0)))))))
         && !object.status.?conditions.orValue([]).exists(d, d.type == 'DisruptionTarget' && d.status == 'True'
           && d.?reason.orValue('') == 'DeletionByPodGC')))
 {{- end -}}

@@ -31,6 +31,7 @@ pub(crate) struct MetaWire {
     pub(super) resource_version: String,
     pub(super) creation_timestamp: Option<Time>,
     pub(super) deletion_timestamp: Option<IgnoredAny>,
+    pub(super) deletion_grace_period_seconds: Option<i64>,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) annotations: BTreeMap<String, String>,
     pub(super) finalizers: Vec<String>,

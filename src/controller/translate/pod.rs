@@ -22,12 +22,12 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
     RequestView {
         gates: gates(&wire.spec.scheduling_gates),
+        progress: progress(&wire),
         node: wire
             .spec
             .node_name
             .filter(|node| !node.is_empty())
             .map(Name::from),
-        progress: progress(&wire.status, wire.spec.containers.len()),
         ..carried(&wire.metadata, own_priority, priority_max)
     }
 }

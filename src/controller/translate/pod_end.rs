@@ -1,32 +1,34 @@
-//! Reads from a pod's status which containers have ended, and who reported that.
+//! Derives from a pod's status which containers have terminated, and which component reported it.
 //!
-//! Does not decide whether the pod has ended: [`RequestView::end`](crate::ledger::RequestView::end) does. Tested below with
-//! the statuses that a kubelet of Kubernetes 1.37 writes.
+//! [`RequestView::end`](crate::ledger::RequestView::end) makes the decision. The chart's `_termination.tpl` has the same rule in
+//! CEL. Both are tested against the statuses that real kubelets wrote, in `tests/kubelet`.
 
-use super::pod_wire::{ConditionWire, ContainerStatusWire, PodStatusWire};
+use super::guarded::MetaWire;
+use super::pod_wire::{ConditionWire, ContainerStatusWire, PodWire};
 use crate::ledger::{Containers, PodPhase, Progress};
 
 /// Beginning of the message of a pod that the kubelet did not admit. Such a pod has no container statuses.
 const REFUSED: &str = "Pod was rejected: ";
 
-/// Reads a pod's status; `declared` is the number of its main containers.
-pub(super) fn progress(status: &PodStatusWire, declared: usize) -> Progress {
-    let phase = match status.phase.as_deref() {
+/// Reads a pod's status.
+pub(super) fn progress(pod: &PodWire) -> Progress {
+    let phase = match pod.status.phase.as_deref() {
         Some("Succeeded" | "Failed") => PodPhase::Terminal,
         _ => PodPhase::Live,
     };
-    let by_pod_gc = status.conditions.iter().any(|condition| {
+    let by_pod_gc = pod.status.conditions.iter().any(|condition| {
         condition.is("DisruptionTarget", "True")
             && condition.reason.as_deref() == Some("DeletionByPodGC")
     });
     Progress {
         phase,
-        containers: containers(status, declared),
+        containers: containers(pod),
         by_pod_gc,
     }
 }
 
-fn containers(status: &PodStatusWire, declared: usize) -> Containers {
+fn containers(pod: &PodWire) -> Containers {
+    let status = &pod.status;
     let reported = status.container_statuses.len();
     let mut all = status
         .container_statuses
@@ -34,7 +36,7 @@ fn containers(status: &PodStatusWire, declared: usize) -> Containers {
         .chain(&status.init_container_statuses)
         .chain(&status.ephemeral_container_statuses);
     let message = status.message.as_deref().unwrap_or_default();
-    let torn_down = is_torn_down(&status.conditions);
+    let torn_down = is_torn_down(pod);
     let is_over = |container: &ContainerStatusWire| {
         let state = &container.state;
         state.terminated.is_some() || torn_down && state.running.is_none()
@@ -43,25 +45,40 @@ fn containers(status: &PodStatusWire, declared: usize) -> Containers {
         Containers::Refused
     } else if reported == 0 {
         Containers::Unreported
-    } else if reported >= declared && all.all(is_over) {
+    } else if reported >= pod.spec.containers.len() && all.all(is_over) {
         Containers::AllTerminated
     } else {
         Containers::SomeNotTerminated
     }
 }
 
-/// The kubelet has ended the pod and stopped its sandbox. It starts no container after that, and leaves the state `waiting`
-/// on those that never ran: the main containers, for example, when an init container failed.
+/// Returns whether the kubelet has stopped the pod's sandbox and will start no more containers. Containers that never ran stay
+/// `waiting`: the main containers, for example, if the pod terminated while it was initializing.
 ///
-/// One condition alone does not show this. `Ready` has this reason already while containers are being stopped, and a pod
-/// whose first container has not started yet has no sandbox either.
-fn is_torn_down(conditions: &[ConditionWire]) -> bool {
-    let ended = conditions.iter().any(|condition| {
+/// A missing sandbox alone proves nothing. A pod that is about to start has none either, and its node may have been partitioned
+/// since that report. So the report must also show that the kubelet knew the pod was terminating.
+fn is_torn_down(pod: &PodWire) -> bool {
+    let conditions = &pod.status.conditions;
+    let reported_terminal = conditions.iter().any(|condition| {
         let reason = condition.reason.as_deref();
         condition.is("Ready", "False") && matches!(reason, Some("PodFailed" | "PodCompleted"))
     });
-    let is_stopped = |it: &ConditionWire| it.is("PodReadyToStartContainers", "False");
-    ended && conditions.iter().any(is_stopped)
+    conditions.iter().any(|sandbox| {
+        sandbox.is("PodReadyToStartContainers", "False")
+            && (reported_terminal || observed_deletion(&pod.metadata, sandbox))
+    })
+}
+
+/// Returns whether the kubelet has observed the pod's deletion. If the pod is still `Pending` then, the kubelet sets the phase
+/// `Failed` without updating the reason of `Ready`.
+fn observed_deletion(metadata: &MetaWire, sandbox: &ConditionWire) -> bool {
+    metadata.deletion_timestamp.is_some()
+        && match sandbox.observed_generation {
+            // A deletion increments the generation.
+            Some(observed) => observed >= metadata.generation,
+            // Kubelets before 1.34 report no generation. Their last step is to delete the pod without a grace period.
+            None => metadata.deletion_grace_period_seconds == Some(0),
+        }
 }
 
 impl ConditionWire {
@@ -77,7 +94,12 @@ mod tests {
     use super::*;
 
     fn read(status: Value) -> Progress {
-        progress(&serde_json::from_value(status).unwrap(), 1)
+        read_pod(json!({}), status)
+    }
+
+    fn read_pod(metadata: Value, status: Value) -> Progress {
+        let pod = json!({"metadata": metadata, "spec": {"containers": [{}]}, "status": status});
+        progress(&serde_json::from_value(pod).unwrap())
     }
 
     fn over() -> Value {
@@ -148,6 +170,32 @@ mod tests {
         let debugged = json!({"phase": "Succeeded", "conditions": conditions("PodCompleted", false),
             "containerStatuses": over(), "ephemeralContainerStatuses": waiting("ImagePullBackOff")});
         assert_eq!(read(debugged).containers, Containers::AllTerminated);
+    }
+
+    #[test]
+    fn a_missing_sandbox_counts_once_the_kubelet_has_observed_the_deletion() {
+        use Containers::{AllTerminated, SomeNotTerminated};
+        let deleted = |grace: u32| json!({"generation": 3, "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace});
+        let cases = [
+            (deleted(30), Some(3), over(), AllTerminated),
+            (deleted(30), Some(3), running(), SomeNotTerminated),
+            // The report predates the deletion, so the kubelet may have started containers since.
+            (deleted(30), Some(2), over(), SomeNotTerminated),
+            (deleted(0), Some(2), over(), SomeNotTerminated),
+            (json!({"generation": 3}), Some(3), over(), SomeNotTerminated),
+            // Kubelets before 1.34.
+            (deleted(30), None, over(), SomeNotTerminated),
+            (deleted(0), None, over(), AllTerminated),
+            (deleted(0), None, running(), SomeNotTerminated),
+        ];
+        for (metadata, observed, init, expected) in cases {
+            let mut conditions = conditions("ContainersNotReady", false);
+            conditions[0]["observedGeneration"] = json!(observed);
+            let status = json!({"phase": "Failed", "conditions": conditions,
+                "initContainerStatuses": init, "containerStatuses": waiting("PodInitializing")});
+            let found = read_pod(metadata.clone(), status.clone()).containers;
+            assert_eq!(found, expected, "{metadata} {status}");
+        }
     }
 
     #[test]

@@ -74,6 +74,8 @@ pub(crate) struct ConditionWire {
     #[serde(rename = "type")]
     pub(crate) kind: String,
     pub(super) status: String,
+    #[serde(default, rename = "observedGeneration")]
+    pub(super) observed_generation: Option<i64>,
     #[serde(default)]
     pub(crate) reason: Option<String>,
     /// Only used in texts for people.

@@ -113,7 +113,8 @@ fn priority(object: &Value, annotation: Option<&str>) -> i64 {
 
 /// Whether the kubelet reports that nothing of the pod runs, or ever will. It
 /// refused the pod, or each container has terminated. A container that is neither
-/// terminated nor running counts too, if the pod has ended and its sandbox is gone.
+/// terminated nor running counts too, if the kubelet has stopped the sandbox of a pod that it
+/// knew to be terminal or deleted.
 fn is_over(object: &Value) -> bool {
     let status = &object["status"];
     let declared = list(&object["spec"]["containers"]).len();
@@ -122,14 +123,20 @@ fn is_over(object: &Value) -> bool {
         let message = status["message"].as_str();
         return message.is_some_and(|it| it.starts_with("Pod was rejected: "));
     }
-    let says = |kind: &str, reasons: &[&str]| {
-        list(&status["conditions"]).iter().any(|it| {
-            let is_meant = it["type"] == kind && it["status"] == "False";
-            is_meant && reasons.iter().any(|reason| it["reason"] == *reason)
-        })
+    let unmet = |kind: &str| {
+        let mut conditions = list(&status["conditions"]).iter();
+        conditions.find(|it| it["type"] == kind && it["status"] == "False")
     };
-    let torn_down = says("Ready", &["PodFailed", "PodCompleted"])
-        && says("PodReadyToStartContainers", &["PodSandboxNotReady"]);
+    let metadata = &object["metadata"];
+    let torn_down = unmet("PodReadyToStartContainers").is_some_and(|sandbox| {
+        let reason = unmet("Ready").and_then(|it| it["reason"].as_str());
+        let observed_deletion = match sandbox.get("observedGeneration") {
+            Some(observed) => *observed == metadata["generation"],
+            None => metadata["deletionGracePeriodSeconds"] == 0,
+        };
+        matches!(reason, Some("PodFailed" | "PodCompleted"))
+            || metadata["deletionTimestamp"].is_string() && observed_deletion
+    });
     let is_over = |container: &Value| {
         let has = |state: &str| container["state"].get(state).is_some();
         has("terminated") || torn_down && !has("running")
