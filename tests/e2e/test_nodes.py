@@ -1,0 +1,135 @@
+"""Nodes that are drained, partitioned or shut down."""
+
+import pytest
+import recording
+from kube import run, wait_for
+from workload import Load, container, on, script
+
+from programs import python, sluice_run
+
+
+@pytest.fixture(autouse=True)
+def installed(installation):
+    installation.ensure()
+
+
+def create_successor(namespace, holder, node):
+    namespace.create_successor(f"next-{holder}", holder, **on(namespace.cluster.other_node(node)))
+
+
+def test_drain_of_the_leaders_node(cluster, installation, namespace):
+    node = installation.leader_node()
+    slow = script(shutdown=3)
+    holders = {
+        "running": {"containers": [container(command=slow)]},
+        "initializing": {"initContainers": [container("init", slow)], "restartPolicy": "Always"},
+    }
+    for name, spec in holders.items():
+        namespace.create_limit(name, policy="Confirmed")
+        namespace.create_pod(name, name, **spec, **on(node))
+    for name in holders:
+        namespace.wait_for_start(name)
+        create_successor(namespace, name, node)
+
+    with Load(namespace) as load:
+        load.wait_for_progress()
+        try:
+            run(f"kubectl drain {node} --force --ignore-daemonsets --delete-emptydir-data --timeout=90s")
+            installation.wait_for_rollout()
+            load.wait_for_progress()
+        finally:
+            run(f"kubectl uncordon {node}")
+    load.assert_limit_held()
+    assert load.rejections == []
+    for name in holders:
+        namespace.assert_handover(name, f"next-{name}")
+
+    # The drain has left both controllers on one node. `sluice check` reports it, and the next rollout separates them.
+    other = cluster.other_node(node)
+    assert installation.controller_nodes() == {other}
+    assert other in run("sluice check").stdout
+    installation.upgrade("--set-string controller.podAnnotations.rollout=after-drain")
+    assert installation.controller_nodes() == set(cluster.nodes)
+
+
+def test_partition_of_the_leaders_node(cluster, installation, namespace):
+    node = installation.leader_node()
+    namespace.allow_claims()
+    pods = {"presumed": "Presumed", "confirmed": "Confirmed", "forced": "Confirmed", "forced-presumed": "Presumed"}
+    programs = {"run": sluice_run("run", script()), "python": python("python")}
+    for name, policy in pods.items():
+        namespace.create_limit(name, policy=policy)
+        namespace.create_pod(name, name, **on(node))
+    for name, holder in programs.items():
+        namespace.create_limit(name)
+        namespace.create_pod(name, None, containers=[holder], **on(node))
+    for name in [*pods, *programs]:
+        namespace.wait_for_start(name)
+        create_successor(namespace, name, node)
+
+    # This pod cannot mount a volume, so its last report shows no sandbox. It starts during the partition.
+    volume = namespace.directory / "volume"
+    namespace.create_limit("stale", policy="Confirmed")
+    namespace.create_pod(
+        "stale",
+        "stale",
+        initContainers=[container("init", volumeMounts=[{"name": "late", "mountPath": "/late"}])],
+        volumes=[{"name": "late", "hostPath": {"path": str(volume), "type": "Directory"}}],
+        automountServiceAccountToken=False,
+        **on(node),
+    )
+    wait_for("the kubelet's first report", lambda: (namespace.pod("stale") or {}).get("status", {}).get("startTime"))
+    create_successor(namespace, "stale", node)
+
+    kept = ["presumed", "confirmed", "forced", "stale"]
+    with cluster.partitioned(node):
+        volume.mkdir()
+        namespace.wait_for_start("stale")
+        for name in [*pods, "stale"]:
+            namespace.delete_pod(name, force=name.startswith("forced"))
+        # Some cluster tools mark the pods of unreachable nodes as failed.
+        namespace.request("PATCH", "stale/status", {"status": {"phase": "Failed"}})
+
+        # The other controller takes over. Programs stop working before their leases pass on.
+        for name in programs:
+            namespace.assert_handover(name, f"next-{name}")
+        # Presumed accepts this overlap, as docs/concepts.md says.
+        namespace.wait_for_start("next-forced-presumed")
+        namespace.wait_for_work("forced-presumed", 1)
+
+        wait_for(f"{node} to be not ready", lambda: not cluster.is_ready(node))
+        namespace.wait_for_work("confirmed", 3)
+        assert [name for name in kept if namespace.granted_at(f"next-{name}")] == []
+        report = run("sluice check", check=False).stdout
+        assert "AwaitingProof" in report
+        assert f"{namespace.name}/stale" in report
+        assert "sluice release" in namespace.run("sluice why next-stale", check=False)
+
+    for name in kept:
+        namespace.assert_handover(name, f"next-{name}")
+        namespace.wait_for_removal(name)
+    recording.save("partition", namespace, {f"partitioned-{name}": name for name in kept})
+
+
+def test_a_node_that_is_out_of_service_releases_its_slots(cluster, installation, namespace):
+    node = cluster.other_node(installation.leader_node())
+    stop = namespace.directory / "stop"
+    namespace.create_limit("holder", policy="Confirmed")
+    work = f"(until [ -e /shared/stop ]; do sleep 0.25; done; kill 1) & {script()}"
+    namespace.create_pod("holder", "holder", containers=[container(command=work)], **on(node))
+    namespace.wait_for_start("holder")
+    create_successor(namespace, "holder", node)
+
+    taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+    try:
+        with cluster.partitioned(node):
+            stop.touch()
+            wait_for(f"{node} to be not ready", lambda: not cluster.is_ready(node))
+            assert namespace.granted_at("next-holder") is None
+            run(f"kubectl taint node {node} {taint}")
+            namespace.assert_handover("holder", "next-holder")
+            namespace.wait_for_removal("holder")
+    finally:
+        run(f"kubectl taint node {node} {taint}-", check=False)
+    recording.save("out-of-service", namespace, {"out-of-service": "holder"})
+    installation.wait_for_rollout()
