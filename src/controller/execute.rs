@@ -143,19 +143,19 @@ impl Carrier {
             Err(Failure::NotFound(_)) => WriteOutcome::NotFound,
             Err(Failure::Conflict(_)) => WriteOutcome::Conflict,
             Err(Failure::Invalid(message)) => {
-                warn!(limit = %write.limit, %message, "a rule of the API server refused a status");
+                warn!(limit = %write.limit, error = %message, "a rule of the API server refused a status");
                 WriteOutcome::Invalid(message)
             }
             Err(Failure::Refused(message)) => {
-                warn!(limit = %write.limit, %message, "a status write was refused");
+                warn!(limit = %write.limit, error = %message, "a status write was refused");
                 WriteOutcome::Refused(message)
             }
             Err(Failure::Busy(message)) => {
-                warn!(limit = %write.limit, %message, "a status write has to wait");
+                warn!(limit = %write.limit, error = %message, "a status write has to wait");
                 WriteOutcome::Busy
             }
             Err(Failure::Unknown(message)) => {
-                warn!(limit = %write.limit, %message, "a status write was not answered");
+                warn!(limit = %write.limit, error = %message, "a status write was not answered");
                 WriteOutcome::Unknown
             }
         };
@@ -201,15 +201,15 @@ impl Carrier {
             Err(
                 Failure::Conflict(message) | Failure::Invalid(message) | Failure::Refused(message),
             ) => {
-                debug!(request = %patch.name, ?kind, %message, "a patch was refused");
+                debug!(request = %patch.name, ?kind, error = %message, "a patch was refused");
                 PatchOutcome::Refused(message)
             }
             Err(Failure::Busy(message)) => {
-                warn!(request = %patch.name, ?kind, %message, "a patch has to wait");
+                warn!(request = %patch.name, ?kind, error = %message, "a patch has to wait");
                 PatchOutcome::Busy
             }
             Err(Failure::Unknown(message)) => {
-                warn!(request = %patch.name, ?kind, %message, "a patch was not answered");
+                warn!(request = %patch.name, ?kind, error = %message, "a patch was not answered");
                 PatchOutcome::Unknown
             }
         };
@@ -320,7 +320,7 @@ impl Carrier {
             Ok(None) => ChildOutcome::Deleted,
             Ok(Some(_)) => ChildOutcome::Doubtful("the answer was no limit".to_owned()),
             Err(Failure::Unknown(message) | Failure::Busy(message)) => {
-                debug!(%limit, %message, "the write of a derived limit was not answered");
+                debug!(%limit, error = %message, "the write of a derived limit was not answered");
                 ChildOutcome::Unknown
             }
             Err(failure) => {

@@ -55,7 +55,7 @@ impl Refusals {
         let last = logged.get(name).copied();
         if last.is_none_or(|last| now.duration_since(last) >= LOGGED_EVERY) {
             logged.insert(name.to_owned(), now);
-            warn!(by = name, kind, %message, "an admission policy or webhook refuses what Sluice writes");
+            warn!(by = name, kind, error = %message, "an admission policy or webhook refuses what Sluice writes");
         }
         let by = name.to_owned();
         self.counted.get_or_create(&Refuser { by }).inc();

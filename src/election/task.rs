@@ -162,11 +162,11 @@ async fn carry_out(store: &impl LeaseStore, step: Step) -> Answer {
     match timeout(PATIENCE, request).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(LeaseFailure::Conflict(message))) => {
-            debug!(%message, "the Lease changed meanwhile");
+            debug!(error = %message, "the Lease changed meanwhile");
             Answer::Conflict
         }
         Ok(Err(LeaseFailure::Failed(message))) => {
-            warn!(%message, "a request about the Lease failed; may this account get, create and update it?");
+            warn!(error = %message, "a request about the Lease failed; may this account get, create and update it?");
             Answer::Failed
         }
         Err(_) => {
