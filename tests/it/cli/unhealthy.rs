@@ -80,7 +80,8 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
     world.gone("a").await;
     all_report("no longer exists");
 
-    world.sluice(&fix);
+    // The test command already has `-n`.
+    world.sluice(&fix.replace(&format!(" -n {}", world.namespace()), ""));
     world.used("strict", 1, 0).await;
     assert!(!output(&world, "check").contains(holder.id()));
     world.finish().await;
