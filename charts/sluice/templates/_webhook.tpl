@@ -9,6 +9,19 @@
 {{- include "sluice.fullname" . -}}-webhook
 {{- end -}}
 
+{{- define "sluice.webhook.serviceManifest" -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "sluice.webhook.service" . }}
+  namespace: {{ toYaml .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "sluice.selectorLabels" . | nindent 4 }}
+  ports:
+  - {name: webhook, port: 443, targetPort: webhook}
+{{- end -}}
+
 {{/* Private clusters of GKE let API servers reach 443 and 10250 on nodes, and nothing else. */}}
 {{- define "sluice.webhook.port" -}}
 {{- (.Values.webhook).port | default 10250 | int -}}

@@ -37,16 +37,7 @@ webhooks:
   matchConditions: {{- toYaml $policy.matchConditions | nindent 2 }}
 {{- end }}
 ---
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $service }}
-  namespace: {{ toYaml .Release.Namespace }}
-  labels: {{- $labels | nindent 4 }}
-spec:
-  selector: {{- include "sluice.selectorLabels" . | nindent 4 }}
-  ports:
-  - {name: webhook, port: 443, targetPort: webhook}
+{{ include "sluice.webhook.serviceManifest" . }}
 {{- if .Values.rbac.create }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -116,4 +107,10 @@ spec:
   policyName: {{ include "sluice.fullname" . }}-webhook-cage
   validationActions: [Deny]
 {{- end }}
+{{- else if and .Release.IsUpgrade (include "sluice.mutates" .)
+  (lookup "v1" "Service" .Release.Namespace (include "sluice.webhook.service" .))
+  (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" (include "sluice.webhook.configuration" .)) }}
+# This upgrade replaces the webhook with policies. Helm would delete the Service before the webhook configuration, and pods
+# would be denied in between. The next upgrade deletes it.
+{{ include "sluice.webhook.serviceManifest" . }}
 {{- end }}
