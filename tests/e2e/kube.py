@@ -75,8 +75,9 @@ class Cluster:
         self._proxy = subprocess.Popen(["kubectl", "proxy", f"--unix-socket={self._socket}"], stdout=subprocess.DEVNULL)
         wait_for("kubectl proxy", self._socket.exists)
         self._history: dict[tuple[str, str], list[Version]] = defaultdict(list)
-        watch = self._send("GET", "/api/v1/pods?watch=true&timeoutSeconds=86400", timeout=None)
-        threading.Thread(target=self._record, args=[watch], daemon=True).start()
+        version = self.request("GET", "/api/v1/pods?limit=1")["metadata"]["resourceVersion"]
+        self._watch = threading.Thread(target=self._record, args=[version], daemon=True)
+        self._watch.start()
         self.minor = int(self.request("GET", "/version")["minor"].rstrip("+"))
         nodes = self.request("GET", "/api/v1/nodes?labelSelector=!node-role.kubernetes.io/control-plane")["items"]
         self.nodes: list[str] = [node["metadata"]["name"] for node in nodes]
@@ -97,9 +98,11 @@ class Cluster:
         connection.request(method, path, json.dumps(body) if body else None, {"Content-Type": media_type})
         return connection.getresponse()
 
-    def _record(self, watch: http.client.HTTPResponse) -> None:
-        for line in watch:
+    def _record(self, since: str) -> None:
+        path = f"/api/v1/pods?watch=true&resourceVersion={since}&timeoutSeconds=86400"
+        for line in self._send("GET", path, timeout=None):
             event = json.loads(line)
+            assert event["type"] != "ERROR", event
             metadata = event["object"]["metadata"]
             version = Version(now(), event["type"] == "DELETED", event["object"])
             self._history[metadata["namespace"], metadata["name"]].append(version)
@@ -112,10 +115,12 @@ class Cluster:
         return content
 
     def history(self, namespace: str, name: str) -> list[Version]:
+        assert self._watch.is_alive(), "the pod watch has ended"
         return list(self._history.get((namespace, name), []))
 
     def pods(self, namespace: str) -> list[Json]:
         """Returns the pods that exist, from the watch."""
+        assert self._watch.is_alive(), "the pod watch has ended"
         latest = [versions[-1] for key, versions in list(self._history.items()) if key[0] == namespace and versions]
         return [version.pod for version in latest if not version.deleted]
 

@@ -10,8 +10,10 @@ PYTHON = """
 import os, time, sluice
 
 client = sluice.Client(pod={pod})
-with client.concurrency("{limit}", lease={lease}), open("/shared/" + os.environ["POD"], "a", buffering=1) as heartbeats:
+heartbeats = open("/shared/" + os.environ["POD"], "a", buffering=1)
+with client.concurrency("{limit}", lease={lease}) as slots:
     for _ in range({beats}):
+        slots.check()
         print(time.clock_gettime(time.CLOCK_BOOTTIME), file=heartbeats)
         time.sleep(0.25)
 """

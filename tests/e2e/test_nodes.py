@@ -2,6 +2,7 @@
 
 import pytest
 import recording
+from installation import NAMESPACE
 from kube import run, wait_for
 from workload import Load, container, on, script
 
@@ -11,6 +12,9 @@ from programs import python, sluice_run
 @pytest.fixture(autouse=True)
 def installed(installation):
     installation.ensure()
+    if len(installation.controller_nodes()) == 1:
+        run(f"kubectl rollout restart deployment/sluice -n {NAMESPACE}")
+        installation.wait_for_rollout()
 
 
 def create_successor(namespace, holder, node):

@@ -23,14 +23,14 @@ def test_quick_start(installation, namespace):
     row = ["matlab", "3", "3", "21", "Active", "True"]
     wait_for(str(row), lambda: namespace.run("kubectl get climit matlab --no-headers").split()[:6] == row)
     wait_for("an event for a waiting pod", lambda: namespace.events("WaitingForSlots"))
-    assert "matlab is full" in namespace.run("sluice why job/simulate", check=False)
+    assert "WaitingForSlots" in namespace.run("sluice why job/simulate", check=False)
     assert "simulate-" in namespace.run("sluice queue matlab")
 
     namespace.run("kubectl scale climit/matlab --replicas=8")
     wait_for("8 running pods", lambda: counts()[0] == 8)
 
     log = namespace.directory / "log"
-    command = ["sluice", "-n", namespace.name, "lock", "production", "--"]
+    command = ["sluice", "lock", "production", "-n", namespace.name, "--"]
     command += ["sh", "-c", 'echo start >>"$0"; sleep 2; echo end >>"$0"', log]
     terminals = [subprocess.Popen(command) for _ in range(2)]
     assert [terminal.wait(60) for terminal in terminals] == [0, 0]

@@ -82,8 +82,7 @@ class Namespace:
 
     def run(self, command: str, check: bool = True) -> str:
         """Runs kubectl or sluice in this namespace, and returns its output."""
-        program, _, arguments = command.partition(" ")
-        return run(f"{program} -n {self.name} {arguments}", check=check).stdout
+        return run(f"{command} -n {self.name}", check=check).stdout
 
     def apply(self, manifest: Json) -> None:
         run(f"kubectl apply -n {self.name} -f -", stdin=json.dumps(manifest))
