@@ -38,3 +38,5 @@ pub use status::{status_json, status_patch, words_patch};
 mod earlier_tests;
 #[cfg(test)]
 mod format_tests;
+#[cfg(test)]
+mod kubelet_tests;

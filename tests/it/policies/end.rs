@@ -1,7 +1,10 @@
 //! The end of a pod that needs proof: its kubelet confirms it, whether a controller runs or not, and no other account can.
 
+use std::collections::BTreeSet;
+
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
+use sluice_testenv::kubelet::recordings;
 
 use super::plane::{World, bind, delete_at, must_say, patch_at, refusal, world};
 use crate::chart::helm::eventually;
@@ -93,6 +96,61 @@ async fn a_kubelet_confirms_the_end_of_a_pod() {
             .reports("deleted", &status("Failed", &terminated()))
             .await
     );
+}
+
+/// Replays each terminal status of a real kubelet as a dry run, on a pod that is in the same state of deletion.
+#[tokio::test]
+async fn the_policy_accepts_exactly_the_proofs_of_real_kubelets() {
+    let world = world("real-ends").await;
+    for name in ["live", "deleted", "forced"] {
+        world.on_node(name, true).await;
+    }
+    world.delete("deleted", "?gracePeriodSeconds=30").await;
+    world.delete("forced", "?gracePeriodSeconds=0").await;
+    let kubelet = world.plane.client_as("system:node:far", &["system:nodes"]);
+    let kubelet = kubelet.unwrap();
+    let dry_run = async |name: &str, status: &Value| {
+        let path = format!("/api/v1/namespaces/{}/pods/{name}/status", world.namespace);
+        patch_at(&kubelet, &path, status, true).await.unwrap()
+    };
+    eventually("the policy to be in force", async || {
+        match is_kept(&dry_run("live", &status("Failed", &terminated())).await) {
+            true => Err("the finalizer stays".to_owned()),
+            false => Ok(()),
+        }
+    })
+    .await;
+    let generation = dry_run("live", &json!({})).await.metadata.generation;
+
+    let mut replayed = BTreeSet::new();
+    for recording in recordings().unwrap() {
+        for version in &recording.versions {
+            let (metadata, mut status) = (&version.pod["metadata"], version.pod["status"].clone());
+            let (name, deletions) = match metadata["deletionGracePeriodSeconds"].as_u64() {
+                None => ("live", 0),
+                Some(0) => ("forced", 1),
+                Some(_) => ("deleted", 1),
+            };
+            let offset = generation.unwrap() + deletions - metadata["generation"].as_i64().unwrap();
+            for condition in status["conditions"].as_array_mut().unwrap() {
+                if let Some(observed) = condition["observedGeneration"].as_i64() {
+                    condition["observedGeneration"] = (observed + offset).max(0).into();
+                }
+            }
+            let is_terminal = status["phase"] == "Failed" || status["phase"] == "Succeeded";
+            if !is_terminal || !replayed.insert((name, status.to_string())) {
+                continue;
+            }
+            let kept = is_kept(&dry_run(name, &json!({"status": status})).await);
+            let context = format!("{} on {}: {status}", recording.scenario, recording.kubelet);
+            if version.ran_later || name == "forced" {
+                assert!(kept, "{context}");
+            } else if recording.is_proof(version) {
+                assert!(!kept, "{context}");
+            }
+        }
+    }
+    assert!(replayed.len() > 30, "{}", replayed.len());
 }
 
 /// No container of such a pod can run. The garbage collector of pods writes its status.

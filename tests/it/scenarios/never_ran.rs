@@ -73,7 +73,8 @@ async fn an_ephemeral_container_has_no_image() {
 #[tokio::test]
 async fn a_pod_is_deleted_while_it_initializes() {
     let world = strict("init-deleted").await;
-    let pod = world.pod("a").slots("strict").initializes();
+    // The kubelet leaves `Ready` at ContainersNotReady for such a pod.
+    let pod = world.pod("a").slots("strict").initializes().restarts();
     pod.annotation(INIT_FOR, FOR_LONG).create().await;
     world
         .pod_is("a", "initializing", |pod| {

@@ -64,6 +64,12 @@ impl<'a> PodBuilder<'a> {
         self
     }
 
+    /// With `restartPolicy: Always`, like the pods of a Deployment.
+    pub(crate) fn restarts(mut self) -> Self {
+        self.manifest["spec"]["restartPolicy"] = "Always".into();
+        self
+    }
+
     /// With `activeDeadlineSeconds`.
     pub(crate) fn active_for(mut self, seconds: u32) -> Self {
         self.manifest["spec"]["activeDeadlineSeconds"] = seconds.into();

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::report::{self, Ended, Stage, TERMINATED_BY_SIGNAL};
+use super::report::{self, Cause, Ended, Stage, TERMINATED_BY_SIGNAL};
 use super::view::{Identity, Observed};
 use super::writer::Writer;
 
@@ -16,6 +16,8 @@ enum End {
     Late,
     /// The pod was deleted.
     Deleted,
+    /// The pod was deleted before any container started.
+    DeletedBeforeStart,
     /// Another component has already written that the pod ended. Its status stays.
     Declared,
 }
@@ -62,20 +64,25 @@ async fn run(
         }
         None => stages(pod, &mut state, writer, started).await,
     };
-    let (exit_code, late) = match end {
+    let (exit_code, cause) = match end {
         End::Declared => return,
-        End::Finished { exit_code } => (exit_code, false),
-        End::Late => (TERMINATED_BY_SIGNAL, true),
-        End::Deleted => {
+        End::Finished { exit_code } => (exit_code, Cause::Exited),
+        End::Late => (TERMINATED_BY_SIGNAL, Cause::Deadline),
+        End::Deleted | End::DeletedBeforeStart => {
             let stop_after = state.borrow().stop_after;
             sleep(stop_after).await;
-            (TERMINATED_BY_SIGNAL, false)
+            let cause = match end {
+                End::DeletedBeforeStart => Cause::DeletedBeforeStart,
+                _ => Cause::Deleted,
+            };
+            (TERMINATED_BY_SIGNAL, cause)
         }
     };
     let ended = Ended {
         stage,
         exit_code,
-        late,
+        cause,
+        generation: state.borrow().generation,
         started,
         now: Timestamp::now(),
     };
@@ -99,7 +106,7 @@ async fn stages(
     let begun = Instant::now();
     let observed = state.borrow().clone();
     if observed.deleting {
-        return (pod.first_stage(), End::Deleted);
+        return (pod.first_stage(), End::DeletedBeforeStart);
     }
     let initializes = !observed.init_for.is_zero() || observed.init_exit_code != 0;
     if initializes && pod.first_stage() == Stage::Init {

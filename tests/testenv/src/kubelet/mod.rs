@@ -19,17 +19,21 @@
 //!
 //! Durations are written as in this table; what cannot be read counts as absent. Uglier things are methods of [`FakeNodes`].
 //!
-//! Tested by Sluice's scenarios, `tests/it/scenarios` of the repository.
+//! `report_tests.rs` compares its reports with the [`recordings`] of real kubelets.
 
 mod life;
 mod nodes;
+mod recorded;
 mod report;
+#[cfg(test)]
+mod report_tests;
 mod runner;
 mod ugly;
 mod view;
 mod writer;
 
 pub use self::nodes::{FakeNodes, NodeOptions};
+pub use self::recorded::{RecordedVersion, Recording, recordings};
 
 /// How long a pod runs before it ends by itself.
 pub const RUN_FOR: &str = "testenv.sluice.dev/run-for";

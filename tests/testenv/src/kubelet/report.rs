@@ -17,14 +17,26 @@ pub(super) enum Stage {
     Main,
 }
 
+/// Why a pod terminated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// A container exited without a signal.
+    Exited,
+    /// The pod was active for longer than its `activeDeadlineSeconds`.
+    Deadline,
+    Deleted,
+    DeletedBeforeStart,
+}
+
 /// How a pod ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ended {
     /// In which stage.
     pub(super) stage: Stage,
     pub(super) exit_code: i32,
-    /// The pod was active for longer than its `activeDeadlineSeconds`.
-    pub(super) late: bool,
+    pub(super) cause: Cause,
+    /// The pod's generation as the kubelet last observed it.
+    pub(super) generation: Option<i64>,
     pub(super) started: Timestamp,
     pub(super) now: Timestamp,
 }
@@ -94,7 +106,20 @@ pub(super) fn ended(pod: &Identity, ended: &Ended) -> Value {
             (init.collect(), all(&pod.containers, &state, false))
         }
     };
+    // A kubelet derives its conditions from the containers. If a deleted pod is `Pending` by that measure, the kubelet then
+    // overwrites only the phase.
+    let would_restart = pod.restarts
+        || pod
+            .init_containers
+            .first()
+            .is_some_and(Container::is_sidecar);
+    let was_pending = match ended.cause {
+        Cause::DeletedBeforeStart => true,
+        Cause::Deleted => ended.stage == Stage::Init && would_restart,
+        Cause::Exited | Cause::Deadline => false,
+    };
     let (phase, reason) = match ended.exit_code {
+        _ if was_pending => ("Failed", "ContainersNotReady"),
         0 => ("Succeeded", "PodCompleted"),
         _ => ("Failed", "PodFailed"),
     };
@@ -104,7 +129,10 @@ pub(super) fn ended(pod: &Identity, ended: &Ended) -> Value {
         "initContainerStatuses": init,
         "containerStatuses": main,
     });
-    if ended.late {
+    for condition in status["conditions"].as_array_mut().into_iter().flatten() {
+        condition["observedGeneration"] = json!(ended.generation);
+    }
+    if ended.cause == Cause::Deadline {
         status["reason"] = "DeadlineExceeded".into();
         status["message"] = "Pod was active on the node longer than the specified deadline".into();
     }

@@ -34,6 +34,7 @@ pub(super) struct Spec {
     #[serde(default)]
     pub(super) ephemeral_containers: Vec<Container>,
     pub(super) active_deadline_seconds: Option<u64>,
+    pub(super) restart_policy: Option<String>,
 }
 
 /// The read part of a container.
@@ -70,11 +71,14 @@ pub(super) struct Identity {
     pub(super) init_containers: Vec<Container>,
     /// `activeDeadlineSeconds`: how long the pod may be active on its node.
     pub(super) deadline: Option<Duration>,
+    /// `restartPolicy` is not `Never`.
+    pub(super) restarts: bool,
 }
 
 /// The parts of a bound pod that may change and that its kubelet needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Observed {
+    pub(super) generation: Option<i64>,
     pub(super) deleting: bool,
     /// The phase is Succeeded or Failed already, whichever component wrote it.
     pub(super) terminal: bool,
@@ -99,6 +103,7 @@ impl PodView {
             containers: self.spec.containers,
             init_containers: self.spec.init_containers,
             deadline: self.spec.active_deadline_seconds.map(Duration::from_secs),
+            restarts: self.spec.restart_policy.as_deref() != Some("Never"),
         };
         Some((identity, observed))
     }
@@ -112,6 +117,7 @@ impl PodView {
         };
         let code = |name: &str| annotations.get(name).and_then(|text| text.parse().ok());
         Observed {
+            generation: self.metadata.generation,
             deleting: self.metadata.deletion_timestamp.is_some(),
             terminal: matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed")),
             run_for: time(RUN_FOR),
