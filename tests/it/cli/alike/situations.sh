@@ -35,8 +35,8 @@ files_that_are_open() { exec 7<&0 8>&1 9>log; $RUN sh -c 'ls /proc/$$/fd' | tr '
 surroundings() {
   ulimit -n 777; umask 027; trap '' HUP USR1
   $RUN sh -c 'ulimit -n; umask; nice; pwd' | sed "s|$PWD|here|"
-  # Some ways to start a program ignore the signals 32 and 33, which belong to the C library.
-  $RUN grep -E "Sig(Blk|Ign)|NoNewPrivs|Seccomp:" /proc/self/status | sed "s/000000018/000000000/"
+  # Some ways to start a program ignore signal 32, or 32 and 33, which belong to the C library.
+  $RUN grep -E "Sig(Blk|Ign)|NoNewPrivs|Seccomp:" /proc/self/status | sed "s/\t0000000[01][08]/\t000000000/"
   $RUN python3 -c 'import os, sys; print(os.getpgrp() == int(sys.argv[1]), os.getsid(0) == int(sys.argv[2]))' \
     $(ps -o pgid=,sid= -p $$)
 }
