@@ -50,7 +50,9 @@ def installation(cluster: Cluster) -> Installation:
     with tarfile.open(archive) as layout:
         index = layout.extractfile("index.json")
         assert index is not None
-        name = json.load(index)["manifests"][0]["annotations"]["io.containerd.image.name"]
+        annotations = json.load(index)["manifests"][0]["annotations"]
+    # skopeo writes only the second one.
+    name = annotations.get("io.containerd.image.name") or annotations["org.opencontainers.image.ref.name"]
     alias = os.environ.get("SLUICE_E2E_IMAGE_NAME") or name
     if alias != name:
         cluster.tag_image(name, alias)
