@@ -62,7 +62,8 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     shows(&world, &browser, "section:nth-child(1) .people", "first").await;
     shows(&world, &browser, ".queue", "second").await;
 
-    // The row with the focus keeps it when its pod moves from the queue to the holders.
+    // The row with the focus keeps it when the pod ahead of it moves from the queue to the holders.
+    shows(&world, &browser, ".queue tbody tr:last-child", "third").await;
     browser.run("document.querySelector('.queue tbody tr:last-child a').focus()");
     let focused = browser.focused();
     world.end("first").await;
