@@ -1,26 +1,31 @@
 //! Concurrency limits and locks for Kubernetes.
 //!
+//! - `client`: the SDK. Acquires slots and locks on a cluster or within a single process.
+//! - [`api`]: the custom resources, the annotation grammar and the server-side validation rules.
+//! - `controller`: the operator, which connects the API server to the ledger.
+//! - `webhook`: the admission webhook, which gates and labels pods on clusters without mutating
+//!   admission policies.
+//! - `cli`: the `sluice` command.
+//! - `blocking`: the deprecated blocking API of the SDK.
+//!
+//! # Internals
+//!
+//! These modules are public, but are implementation details and are hidden from this documentation:
+//!
+//! - `ledger`: the pure state machine that makes every decision about slots (`crates/core`).
+//! - `election`: leader election, as a pure decision function and a task that drives it.
+//! - `controller::translate`: conversions between API objects and the ledger's types.
+//! - `controller::transport`: the trait through which the controller calls the API server.
+//!
 //! ```text
-//!   api ◄──── ledger (pure; knows none of the others)
+//!   api ◄──── ledger (pure; depends on none of the others)
 //!    ▲           ▲
 //!    └── controller ──► client ──► API server
 //!            ▲    └───► election
 //!           cli
 //! ```
 //!
-//! In reading order:
-//!
-//! - [`api`]: the types that people write and read, their grammar and the server's rules (`crates/api`);
-//! - [`ledger`]: the pure core that decides everything about slots (`crates/core`);
-//! - `client`: the SDK, on a cluster or inside one process, and a connection to an API server that never retries by itself
-//!   (`crates/client`);
-//! - `election`: who leads, as a pure decision with a thin task;
-//! - `blocking`: former names of the SDK for code that blocks;
-//! - `controller`: the shell that moves bytes between the API server and the ledger;
-//! - `webhook`: gate and label for pods on clusters that have no mutating policies;
-//! - `cli`: the `sluice` command.
-//!
-//! `ARCHITECTURE.md` is the map; `docs/internals/design.md` is the contract.
+//! See `ARCHITECTURE.md` for the code layout and `docs/internals/design.md` for the protocol.
 
 #[cfg(feature = "blocking")]
 #[deprecated(note = "use `sluice::client` with `use sluice::client::Wait as _`, and `.wait()`")]
@@ -42,6 +47,7 @@ mod connections;
 #[cfg(feature = "controller")]
 pub mod controller;
 #[cfg(feature = "controller")]
+#[doc(hidden)]
 pub mod election;
 #[cfg(feature = "controller")]
 mod listen;
@@ -53,7 +59,7 @@ pub use sluice_api as api;
 #[cfg(feature = "embedded")]
 #[doc(inline)]
 pub use sluice_client as client;
-#[doc(inline)]
+#[doc(hidden)]
 pub use sluice_core as ledger;
 
 #[cfg(feature = "controller")]

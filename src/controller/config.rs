@@ -47,7 +47,7 @@ pub struct Election {
     pub name: String,
     /// Where this process runs, for people who read the Lease.
     pub host: Option<String>,
-    /// The times of the election. [`Timing::checked`] checks whether they may be used.
+    /// The times of the election. `election::Timing::checked` checks whether they may be used.
     pub timing: Timing,
 }
 

@@ -10,7 +10,7 @@
 //! One task, the driver, owns the ledger. `intake` turns watches into commands for it. `execute` carries out effects with
 //! bounded concurrency, and brings the answers back. Events have a queue of their own, and `sweep` labels pods that
 //! admission missed. `candidacy` says whether this controller leads, and nothing is written without its mandate. All of
-//! them reach the API server through one narrow trait, [`transport::Transport`]. Tested by `tests/it` on a real control
+//! them reach the API server through one narrow trait, `transport::Transport`. Tested by `tests/it` on a real control
 //! plane.
 
 mod candidacy;
@@ -35,7 +35,9 @@ mod reach;
 mod refusals;
 mod run;
 mod sweep;
+#[doc(hidden)]
 pub mod translate;
+#[doc(hidden)]
 pub mod transport;
 mod wire;
 
