@@ -6,6 +6,7 @@
 //! | [`every_value`] | each value as null, empty and a number: valid manifests, or an error that names the value |
 //! | [`platforms`] | use as a subchart, label collisions, pod-level values, EKS and GKE |
 //! | [`install`] | `install.yaml`, the way without Helm |
+//! | [`keys`] | the generated annotation key lists |
 //! | [`release`], [`uninstall`] | a release from its install to its end and back, without a controller |
 //! | [`served`] | [`stories`], [`claims`], [`programs`] and [`foreign`], with only the rights of the release; then an upgrade and an uninstall |
 //! | [`looking`] | `sluice ui` and `sluice top` beside it, which only read |
@@ -23,6 +24,7 @@ mod foreign;
 mod gates;
 pub(crate) mod helm;
 mod install;
+mod keys;
 mod looking;
 mod platforms;
 pub(crate) mod process;

@@ -13,6 +13,20 @@ Only libraries of Kubernetes 1.34 and older are used.
 ([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*
 {{- end -}}
 
+{{/* CEL: the entries of a comma-separated annotation, or none if it need not be validated. Argument: the annotation key. */}}
+{{- define "sluice.grammar.entries" -}}
+'{{ . }}' in variables.judged
+    ? variables.annotations['{{ . }}'].split(',').map(e, e.trim()) : []
+{{- end -}}
+
+{{/* CEL: the entries that are not of the form [namespace/]limit[=slots]. A key maps to an object name by replacing ':' with
+'--', and that name is limited to 253 characters. Argument: a CEL list of entries. */}}
+{{- define "sluice.grammar.invalidLimits" -}}
+{{ . }}.filter(e, !(
+      e.matches('^{{ include "sluice.grammar.key" . }}(=([1-9][0-9]{0,5}|1000000))?$')
+      && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
+{{- end -}}
+
 {{- define "sluice.grammar.variables" -}}
 # Annotations of ours that are new or changed.
 - name: fresh
@@ -26,27 +40,19 @@ Only libraries of Kubernetes 1.34 and older are used.
   expression: variables.fresh.filter(k, !(k in variables.tooLong))
 - name: slots
   expression: >-
-    'sluice.dev/slots' in variables.judged
-    ? variables.annotations['sluice.dev/slots'].split(',').map(e, e.trim()) : []
+    {{ include "sluice.grammar.entries" "sluice.dev/slots" }}
 - name: locks
   expression: >-
-    'sluice.dev/locks' in variables.judged
-    ? variables.annotations['sluice.dev/locks'].split(',').map(e, e.trim()) : []
-# The object of a key has ':' as '--' in its name, which has at most 253 characters.
+    {{ include "sluice.grammar.entries" "sluice.dev/locks" }}
 - name: badSlots
   expression: >-
-    variables.slots.filter(e, !(
-      e.matches('^{{ include "sluice.grammar.key" . }}(=([1-9][0-9]{0,5}|1000000))?$')
-      && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
+    {{ include "sluice.grammar.invalidLimits" "variables.slots" }}
 - name: rates
   expression: >-
-    'sluice.dev/rate-limits' in variables.judged
-    ? variables.annotations['sluice.dev/rate-limits'].split(',').map(e, e.trim()) : []
+    {{ include "sluice.grammar.entries" "sluice.dev/rate-limits" }}
 - name: badRates
   expression: >-
-    variables.rates.filter(e, !(
-      e.matches('^{{ include "sluice.grammar.key" . }}(=([1-9][0-9]{0,5}|1000000))?$')
-      && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
+    {{ include "sluice.grammar.invalidLimits" "variables.rates" }}
 # One limit is named in one of the two; either may be the one that changed.
 - name: slotNames
   expression: >-

@@ -3,15 +3,11 @@ Whole Jobs in CEL. The argument of each is the object to judge: "object" or "old
 src/controller/translate/job.rs says the same; tests/cases/jobs.yaml is run against both.
 */}}
 
-{{- define "sluice.job.keys" -}}
-['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits']
-{{- end -}}
-
 {{/* The Job asks for slots as a whole. It does not where its pod template asks too, where Kueue starts it, or where it has a
 controller that is no CronJob. */}}
 {{- define "sluice.job.asks" -}}
-({{ include "sluice.job.keys" . }}.exists(k, k in {{ . }}.metadata.?annotations.orValue({}))
-        && !{{ include "sluice.job.keys" . }}.exists(k, k in {{ . }}.spec.template.?metadata.?annotations.orValue({}))
+([{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.metadata.?annotations.orValue({}))
+        && ![{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.spec.template.?metadata.?annotations.orValue({}))
         && !('kueue.x-k8s.io/queue-name' in {{ . }}.metadata.?labels.orValue({}))
         && !{{ . }}.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))

@@ -42,6 +42,9 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use kube::CustomResourceExt;
 
+#[cfg(feature = "generate")]
+#[doc(hidden)]
+pub use annotation_table::render_chart_keys;
 pub use claim::{
     ClaimGrant, ClaimIfMissing, ClaimKind, ClaimLock, ClaimPhase, ClaimSlots, PodReference,
     Renewal, SlotClaim, SlotClaimSpec, SlotClaimStatus,

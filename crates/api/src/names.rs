@@ -116,6 +116,16 @@ pub const REQUEST_ANNOTATIONS: [&str; 8] = [
 /// Annotations that ask for something; a pod with any of them waits behind our gate.
 pub const ASKING_ANNOTATIONS: [&str; 3] = [SLOTS, LOCKS, RATE_LIMITS];
 
+/// Annotations that determine what is granted. Editing one on a waiting pod or Job raises its
+/// attempt.
+pub const GRANT_INPUT_ANNOTATIONS: [&str; 4] = [SLOTS, LOCKS, RATE_LIMITS, IF_MISSING];
+
+/// Annotations that the controller writes on a pod. Admission removes them from a copy of the pod.
+pub const CONTROLLER_ANNOTATIONS: [&str; 5] = [GRANTED, TOKENS, LOCK_TOKENS, ATTEMPT, CONFIRMED_BY];
+
+/// Annotations that the controller writes on a Job. Admission removes them from a copy of the Job.
+pub const JOB_CONTROLLER_ANNOTATIONS: [&str; 2] = [GRANTED, ATTEMPT];
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -35,11 +35,11 @@ spec:
       oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
       && (object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
         || !('sluice.dev/managed' in object.metadata.?labels.orValue({}))
-          && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({})))
+          && [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({})))
   - name: request-edited
     expression: >-
       object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
   - name: attempt-is-a-number
     expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0').matches('^[0-9]{1,9}$')

@@ -32,8 +32,7 @@ spec:
       ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }})
       && {{ include "sluice.serves" . }}
-      && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/tokens',
-       'sluice.dev/lock-tokens', 'sluice.dev/attempt', 'sluice.dev/confirmed-by'].exists(k, k in object.metadata.?annotations.orValue({}))
+      && ([{{ include "sluice.keys.resources" . }}, {{ include "sluice.keys.controller" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -43,10 +42,10 @@ spec:
     expression: object.metadata.?annotations.orValue({})
   - name: requests
     expression: >-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
   - name: record
     expression: >-
-      ['sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/attempt', 'sluice.dev/confirmed-by']
+      [{{ include "sluice.keys.controller" . }}]
         .filter(k, k in variables.annotations)
   - name: finalizers
     expression: object.metadata.?finalizers.orValue([])

@@ -79,8 +79,7 @@ spec:
   - name: edited
     expression: >-
       variables.labels != variables.oldLabels
-      || variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks',
-           'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
+      || variables.changedAnnotations.exists(k, k in [{{ include "sluice.keys.grantInputs" . }}])
   # By one, as the policy "attempt" does for every edit. It does not matter who raised it: a raised attempt makes leases
   # void and never valid.
   - name: raised
@@ -89,8 +88,7 @@ spec:
   - name: deniedAnnotations
     expression: >-
       variables.changedAnnotations.filter(k, !(variables.editable
-        && (k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-                  'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        && (k in [{{ include "sluice.keys.request" . }}]
             || k == 'sluice.dev/attempt' && variables.edited && variables.raised)))
   - name: deniedLabels
     expression: >-
@@ -110,9 +108,7 @@ spec:
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in ['sluice.dev/slots',
-      'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout',
-      'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
       ? ': cannot change after the pod has its slots; create a new pod'
       : ': only the controller of Sluice may change it')
       + '. Holders of the verb "bypass" on concurrencylimits.sluice.dev are exempt'
@@ -140,8 +136,7 @@ spec:
       !variables.guarded || !variables.edited || !variables.wasGated || !variables.gated || variables.raised
       || variables.changedLabels.size() == 0
          && variables.oldLabels.all(k, k in variables.labels && variables.labels[k] == variables.oldLabels[k])
-         && !variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks',
-              'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
+         && !variables.changedAnnotations.exists(k, k in [{{ include "sluice.keys.grantInputs" . }}])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-
       an edit of the request or the labels of a waiting pod must raise its annotation sluice.dev/attempt by one. Usually

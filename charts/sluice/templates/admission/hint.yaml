@@ -52,10 +52,7 @@ spec:
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/slots', 'sluice.dev/locks',
-        'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority',
-        'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens',
-        'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']))
+      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in [{{ include "sluice.keys.request" . }}, {{ include "sluice.keys.controller" . }}]))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -63,16 +60,14 @@ spec:
   - name: wholeJob
     expression: >-
       variables.kind in ['Job', 'CronJob']
-      && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k,
+      && [{{ include "sluice.keys.resources" . }}].exists(k,
         k in (variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({}))
         && !(k in variables.annotations))
   # What the controller has written stays on a Job whose request is removed.
   - name: forJobs
     expression: >-
-      ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/managed']
-      + (variables.wholeJob ? ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest',
-        'sluice.dev/worker'] : [])
+      [{{ include "sluice.keys.jobController" . }}, 'sluice.dev/managed']
+      + (variables.wholeJob ? [{{ include "sluice.keys.request" . }}, 'sluice.dev/worker'] : [])
   # Tools write the same annotations and labels on a workload and on its template: these are right.
   - name: outside
     expression: >-

@@ -42,7 +42,7 @@ spec:
       {{ include "sluice.job.again" . }}
       || !object.spec.?suspend.orValue(false)
       || object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k])
   variables:
   - name: waited
@@ -50,7 +50,7 @@ spec:
   - name: edited
     expression: >-
       variables.waited && (object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            object.metadata.?annotations[k] != oldObject.metadata.?annotations[k]))
   - name: attempt
     expression: oldObject.metadata.?annotations['sluice.dev/attempt'].orValue('0')

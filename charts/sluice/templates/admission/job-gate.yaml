@@ -24,7 +24,7 @@ spec:
   {{- include "sluice.served" . | nindent 2 }}
   - name: concerns-sluice
     expression: >-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/attempt']
+      [{{ include "sluice.keys.resources" . }}, {{ include "sluice.keys.jobController" . }}]
         .exists(k, k in object.metadata.?annotations.orValue({}))
   - name: created-or-replaces-stopping-pods
     expression: >-
@@ -45,7 +45,7 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, variables.creates && k in variables.annotations)
+        [{{ include "sluice.keys.jobController" . }}].filter(k, variables.creates && k in variables.annotations)
           .map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
   - patchType: JSONPatch
     jsonPatch:

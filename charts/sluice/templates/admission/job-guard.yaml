@@ -40,7 +40,7 @@ spec:
   - name: edited
     expression: >-
       object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({})
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].exists(k,
+      || [{{ include "sluice.keys.grantInputs" . }}].exists(k,
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
@@ -69,7 +69,7 @@ spec:
   # A Job that was adopted has no record: its annotations say what it holds.
   - expression: >-
       variables.waited || 'sluice.dev/granted' in variables.oldAnnotations || !variables.edited
-      || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
+      || [{{ include "sluice.keys.grantInputs" . }}].all(k,
            variables.annotations[?k] == variables.oldAnnotations[?k])
       || variables.bypasses
     message: the request of a Job cannot change while the Job runs; create a new Job
@@ -92,7 +92,7 @@ spec:
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
          && object.metadata.?labels.orValue({}).all(k, !k.startsWith('sluice.dev/') || k in oldObject.metadata.?labels.orValue({}))
-         && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
+         && [{{ include "sluice.keys.grantInputs" . }}].all(k,
               variables.annotations[?k] == variables.oldAnnotations[?k])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-

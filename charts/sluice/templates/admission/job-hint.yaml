@@ -24,8 +24,8 @@ spec:
   # Where the pod template asks too, the template counts, and all is right.
   - name: asks-outside-its-template
     expression: >-
-      {{ include "sluice.job.keys" . }}.exists(k, k in object.metadata.?annotations.orValue({}))
-      && !{{ include "sluice.job.keys" . }}.exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
+      && ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
   validations:
   - expression: request.operation == 'CREATE'
     message: >-

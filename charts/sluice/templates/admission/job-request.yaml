@@ -45,7 +45,7 @@ spec:
       Write the annotations of sluice.dev into spec.template.metadata, and the pods of the Job wait for their slots
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: >-
-      !variables.creates || !['sluice.dev/granted', 'sluice.dev/attempt'].exists(k, k in variables.annotations)
+      !variables.creates || ![{{ include "sluice.keys.jobController" . }}].exists(k, k in variables.annotations)
       || {{ include "sluice.bypasses" . }}
     message: >-
       only the controller of Sluice writes the annotations sluice.dev/granted and sluice.dev/attempt; remove them from the

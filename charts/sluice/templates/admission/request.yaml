@@ -33,13 +33,12 @@ spec:
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   - name: requests
     expression: >-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
+      [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
   - name: gated
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))
+      variables.fresh.filter(k, !(k in [{{ include "sluice.keys.request" . }}]))
   validations:
   - expression: >-
       !variables.requests || object.spec.?nodeName.orValue('') == ''
@@ -52,8 +51,7 @@ spec:
       variables.foreign.size() == 0
       || {{ include "sluice.bypasses" . }}
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + (variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted',
-      'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']
+      'annotation ' + variables.foreign[0] + (variables.foreign[0] in [{{ include "sluice.keys.controller" . }}]
       ? ': only the controller of Sluice may write it; remove it from the manifest'
       : ': is unknown; a pod may ask with sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
       + ' if-missing and only-latest')

@@ -38,8 +38,7 @@ spec:
   {{- include "sluice.grammar.variables" . | nindent 2 }}
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing']))
+      variables.fresh.filter(k, !(k in [{{ include "sluice.keys.template" . }}]))
   validations:
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: variables.foreign.size() == 0
@@ -50,7 +49,7 @@ spec:
         : 'is not one that a pod may ask with; these are'
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
   - expression: >-
-      !variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'])
+      !variables.fresh.exists(k, k in [{{ include "sluice.keys.resources" . }}])
       || variables.template.spec.?nodeName.orValue('') == ''
     message: >-
       a pod template with spec.nodeName set makes pods that cannot wait for slots or locks: leave spec.nodeName out (a

@@ -33,7 +33,7 @@ spec:
       && {{ include "sluice.serves" . }}
   variables:
   - name: keys
-    expression: {{ include "sluice.job.keys" . | quote }}
+    expression: "[{{ include "sluice.keys.resources" . }}]"
   - name: isJobSet
     expression: request.kind.kind == 'JobSet'
   - name: workflow
