@@ -86,7 +86,7 @@ fn judge_gates(
                 ),
             )
         }
-        Err(Error::Api(status)) if status.message.contains("This cluster does not add it") => {
+        Err(Error::Api(status)) if is_missing_gate_denial(&status.message) => {
             let found = "nothing gates pods, so those without a gate of their own are refused";
             Finding::failed(check, found, install)
         }
@@ -113,6 +113,18 @@ fn judge_guards(answer: Result<Pod, Error>) -> Finding {
     }
 }
 
+/// Returns whether the chart's `<release>-request` policy denied the pod because it has no scheduling gate.
+///
+/// All validations of that policy have the same status code and reason. The one for the gate is the only one that names the
+/// field `schedulingGates`, in every version of the chart.
+fn is_missing_gate_denial(message: &str) -> bool {
+    let policy = message
+        .split_once("ValidatingAdmissionPolicy '")
+        .and_then(|(_, rest)| rest.split_once('\''));
+    policy
+        .is_some_and(|(name, rest)| name.ends_with("-request") && rest.contains("schedulingGates"))
+}
+
 fn is_gated(pod: &Pod) -> bool {
     let gates = pod.spec.iter().flat_map(|it| &it.scheduling_gates);
     let gated = gates.flatten().any(|it| it.name == names::GATE);
@@ -128,6 +140,26 @@ mod tests {
     fn refused(message: &str) -> Result<Pod, Error> {
         let status = json!({"code": 403, "message": message, "reason": "Forbidden"});
         Err(Error::Api(serde_json::from_value(status).unwrap()))
+    }
+
+    fn denied(policy: &str, cause: &str) -> Result<Pod, Error> {
+        let message = format!(
+            "pods \"p\" is forbidden: ValidatingAdmissionPolicy '{policy}' with binding '{policy}' denied request: {cause}"
+        );
+        let status = json!({"code": 422, "message": message, "reason": "Invalid"});
+        Err(Error::Api(serde_json::from_value(status).unwrap()))
+    }
+
+    #[test]
+    fn other_denials_are_reported_verbatim() {
+        for (policy, cause) in [
+            ("sluice-request", "the label sluice.dev/managed is missing"),
+            ("site-rules", "schedulingGates are not allowed"),
+        ] {
+            let finding = judge_gates("default", "", None, denied(policy, cause));
+            assert_eq!((finding.result, finding.remedy), (Verdict::Failed, None));
+            assert!(finding.found.ends_with(cause), "{}", finding.found);
+        }
     }
 
     fn pod(labels: &str) -> Result<Pod, Error> {
@@ -146,7 +178,7 @@ mod tests {
             (refused(webhook), Verdict::Failed, "port 9443"),
             (refused(webhook), Verdict::Failed, "controller.hostNetwork"),
             (
-                refused("… This cluster does not add it: …"),
+                denied("ops-sluice-request", "… schedulingGates: …"),
                 Verdict::Failed,
                 "=auto",
             ),
