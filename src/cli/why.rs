@@ -1,28 +1,21 @@
 //! `sluice why`: why a pod, claim or Job waits, what it holds, how it has ended, or why Sluice does not manage it.
 
-pub(super) mod holders;
 mod limit;
-pub(super) mod rollout;
 mod subject;
-mod verdict;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
 use crate::cli::error::CliError;
 use crate::cli::look::controllers::is_idle;
-use crate::cli::look::request::{self, RequestRead};
+pub(super) use crate::cli::look::explain::Answer;
+use crate::cli::look::explain::{answer, holders, how, rollout};
+use crate::cli::look::request::RequestRead;
 use crate::cli::look::snapshot::Snapshot;
-use crate::cli::look::{Scope, kind, remedy, rows, target, words};
+use crate::cli::look::{Scope, kind, target, words};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::table::printable;
-use crate::cli::table::{Table, Tone, painted};
-use crate::ledger::{Amount, Ask, HolderKind, LimitKey, LimitKind, Micros};
-use verdict::{entries, judge};
+use crate::cli::table::{Table, painted, printable};
+use crate::ledger::{Ask, HolderKind};
 
 /// Arguments of `sluice why`.
 #[derive(Debug, clap::Args)]
@@ -50,79 +43,6 @@ pub(super) struct Arguments {
     output: Output,
     #[command(flatten)]
     scope: Scope,
-}
-
-/// The answer.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Answer {
-    /// `Pod`, `SlotClaim` or `Job`.
-    pub(super) kind: &'static str,
-    /// Its namespace.
-    pub(super) namespace: String,
-    /// Its name.
-    pub(super) name: String,
-    /// Its uid.
-    uid: String,
-    /// `Waiting`, `Granting`, `Aborting`, `Held`, `Ended`, or `NotOurs`.
-    pub(super) state: &'static str,
-    /// Why, in one word: while it waits the reason of its event, of a claim that has ended that of its status.
-    pub(super) reason: Cow<'static, str>,
-    /// Why, in one or two sentences.
-    pub(super) message: String,
-    /// The command that helps, where one alone does.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) command: Option<String>,
-    /// Phase of the pod or claim, as `sluice holders` shows it.
-    phase: String,
-    /// The holder's own description (`spec.holder` of a claim). Not of a pod.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    holder: Option<String>,
-    /// When it was created. If it waits, it has waited since then.
-    since: String,
-    /// Its priority; higher goes first.
-    priority: i32,
-    /// The limits and locks it asks for or holds.
-    pub(super) limits: Vec<Share>,
-    /// What could not be read.
-    notes: Vec<String>,
-}
-
-/// What it has to do with one limit or lock.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Share {
-    /// `limit` or `lock`.
-    kind: &'static str,
-    /// Its namespace.
-    namespace: String,
-    /// Its key.
-    key: String,
-    /// Slots that it holds or asks for. Not of a lock.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    slots: Option<u32>,
-    /// `exclusive` or `shared`. Only of a lock.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    mode: Option<String>,
-    /// It holds them.
-    pub(super) held: bool,
-    /// Its fencing token, where it holds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    token: Option<u64>,
-    /// Since when it holds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<String>,
-    /// Total slots. Absent for a lock, and for a limit that does not exist or may not be read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    of: Option<u64>,
-    /// Slots that are held, or holders of a lock. Of a rate limit also the slots that were used and have not come back. Absent
-    /// where it may not be read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    in_use: Option<u64>,
-    /// Place in the queue, from 1. Absent for a request that cannot be granted even if slots are free, and where not all
-    /// that wait may be read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) position: Option<usize>,
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -179,97 +99,6 @@ fn named_by(pod: &RequestRead, own: &str) -> BTreeSet<String> {
     namespaces
 }
 
-/// The answer about a pod, claim or Job.
-pub(super) fn answer(pod: &RequestRead, snapshot: &Snapshot) -> Answer {
-    let (state, reason, message) = judge(pod, snapshot);
-    let view = &pod.view;
-    Answer {
-        kind: request::kind(view.kind()),
-        namespace: view.namespace.to_string(),
-        name: view.name.to_string(),
-        uid: view.uid.to_string(),
-        state,
-        command: remedy::command(&reason, &view.uid, snapshot),
-        reason,
-        message,
-        phase: pod.phase.clone(),
-        holder: pod.holder.clone(),
-        since: words::time(view.arrival),
-        priority: view.priority,
-        limits: parts(pod, snapshot),
-        notes: snapshot.rights.notes.clone(),
-    }
-}
-
-/// The limits and locks that a request asks for or holds.
-fn parts(pod: &RequestRead, snapshot: &Snapshot) -> Vec<Share> {
-    let uid = &pod.view.uid;
-    let held = entries(snapshot, uid);
-    let mut wanted = snapshot.ledger.demand(uid);
-    if wanted.is_empty()
-        && !pod.view.is_gate_open()
-        && let Ask::Wants(wants) = &pod.view.ask
-    {
-        wanted = wants
-            .mentions
-            .iter()
-            .map(|it| (it.limit.clone(), it.amount))
-            .collect();
-    }
-    for (limit, lease, _) in &held {
-        if !wanted.iter().any(|(key, _)| *key == limit.key) {
-            wanted.push((limit.key.clone(), lease.amount));
-        }
-    }
-    let part = |(key, amount): (LimitKey, Amount)| {
-        let limit = snapshot.limits.get(&key);
-        let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
-        let waiters = snapshot.ledger.waiters(&key);
-        let own = waiters.iter().find(|it| it.uid == *uid);
-        let (slots, mode) = words::parts(amount);
-        Share {
-            kind: key.kind.word(),
-            namespace: key.namespace.to_string(),
-            key: key.text(),
-            slots,
-            mode,
-            held: lease.is_some(),
-            token: lease.map(|it| it.token.0),
-            since: lease.map(|it| words::time(it.granted_at)),
-            of: limit
-                .filter(|_| key.kind == LimitKind::Limit)
-                .and_then(|it| it.spec.read())
-                .map(|it| it.capacity),
-            in_use: snapshot.has_read(&key).then(|| limit.map_or(0, rows::used)),
-            position: own
-                .filter(|_| !snapshot.is_partly_read(&key))
-                .and_then(|it| it.position),
-        }
-    };
-    wanted.into_iter().map(part).collect()
-}
-
-/// The state of a request, written to follow its name, and how to highlight it.
-pub(super) fn how(answer: &Answer, now: Micros, pod: &RequestRead) -> (String, Tone) {
-    let age = words::age(now, pod.view.arrival);
-    match answer.state {
-        "Waiting" | "Aborting" => (format!("has waited for {age}"), Tone::Notable),
-        "Granting" => ("is being granted".to_owned(), Tone::Good),
-        "Held" if pod.view.claim.is_some() => (format!("holds ({})", pod.phase), Tone::Good),
-        "Held" if answer.reason == holders::AWAITING_PROOF => (
-            format!("still has its slots ({})", pod.phase),
-            Tone::Notable,
-        ),
-        "Held" if pod.phase == "Running" => ("runs".to_owned(), Tone::Good),
-        "Held" if answer.limits.iter().any(|it| it.held) => {
-            (format!("has its slots ({})", pod.phase), Tone::Good)
-        }
-        "Held" => (format!("does not wait ({})", pod.phase), Tone::Good),
-        "Ended" => (format!("has ended ({})", pod.phase), Tone::Plain),
-        _ => ("is not managed by Sluice".to_owned(), Tone::Plain),
-    }
-}
-
 fn text(answer: &Answer, snapshot: &Snapshot, pod: &RequestRead) -> String {
     let (how, tone) = how(answer, snapshot.now, pod);
     let mut out = painted(
@@ -313,7 +142,3 @@ fn text(answer: &Answer, snapshot: &Snapshot, pod: &RequestRead) -> String {
     let _ = write!(out, "\n{}", table.render());
     out
 }
-
-#[cfg(test)]
-#[path = "why_tests.rs"]
-mod tests;

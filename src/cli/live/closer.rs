@@ -15,9 +15,9 @@ use super::picture::Picture;
 use super::views::Subject;
 use super::watches::Live;
 use crate::cli::look::events::{self, Word};
+use crate::cli::look::explain::{holders, rollout};
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::{Server, pods};
-use crate::cli::why::{holders, rollout};
 use crate::ledger::{HolderKind, Name, Uid};
 
 /// How often this is read again while a view shows it.

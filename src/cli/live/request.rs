@@ -6,8 +6,8 @@ use serde::Serialize;
 use super::picture::Picture;
 use super::rates::taken;
 use super::request_row::{self, RequestRow};
+use crate::cli::look::explain::{self, Answer};
 use crate::cli::look::request::RequestRead;
-use crate::cli::why::{self, Answer};
 use crate::ledger::{LimitKey, LimitKind, lacks_room};
 
 /// One pod, claim or Job.
@@ -41,8 +41,8 @@ impl Why {
 }
 
 pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
-    let mut answer = why::answer(read, &picture.snapshot);
-    let (how, _) = why::how(&answer, picture.snapshot.now, read);
+    let mut answer = explain::answer(read, &picture.snapshot);
+    let (how, _) = explain::how(&answer, picture.snapshot.now, read);
     let lacking = lacking(picture, read, &answer.reason);
     let (brief, holders) = lacking.unwrap_or_default();
     let advice = picture.advice.get(&read.view.uid);

@@ -19,6 +19,7 @@
 pub(super) mod claims;
 pub(super) mod controllers;
 pub(super) mod events;
+pub(super) mod explain;
 pub(super) mod health;
 pub(super) mod jobs;
 pub(super) mod kind;

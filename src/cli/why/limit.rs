@@ -3,8 +3,8 @@
 
 use serde::Serialize;
 
-use super::holders::AWAITING_PROOF;
 use crate::cli::error::CliError;
+use crate::cli::look::explain::holders::AWAITING_PROOF;
 use crate::cli::look::target::anywhere;
 use crate::cli::look::{Server, kind, limits, rows, unhealthy, words};
 use crate::cli::output::{self, Output};

@@ -6,6 +6,7 @@ use kube::ResourceExt as _;
 use kube::api::{DynamicObject, ListParams};
 
 use crate::cli::error::{CliError, failed};
+use crate::cli::look::explain::holders;
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::workload::{CRON_JOB, Workload};
 use crate::cli::look::{Server, claims, jobs, pods};
@@ -294,7 +295,7 @@ async fn read_named(
     };
     let leases = match kind {
         Some(HolderKind::Claim | HolderKind::Job) => String::new(),
-        Some(HolderKind::Pod) | None => super::holders::of_missing_pod(server, name).await,
+        Some(HolderKind::Pod) | None => holders::of_missing_pod(server, name).await,
     };
     if !leases.is_empty() {
         let message = format!("pod {namespace}/{name} does not exist{leases}");

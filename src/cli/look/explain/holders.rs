@@ -11,7 +11,7 @@ use crate::cli::look::{Server, limits, rows};
 use crate::ledger::{LimitKey, LimitObject, Micros, Uid};
 
 /// The reason of a holder whose slots stay held until its termination is proven.
-pub(super) const AWAITING_PROOF: &str = "AwaitingProof";
+pub(in crate::cli) const AWAITING_PROOF: &str = "AwaitingProof";
 
 /// Describes the holders that may be blocking a waiting request, as a suffix for its message.
 pub(in crate::cli) async fn blocking(
@@ -34,7 +34,7 @@ pub(in crate::cli) async fn blocking(
 
 /// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
 /// proof, because the pod that represents the workload may be a healthy one.
-pub(super) async fn add_to_holder(
+pub(in crate::cli) async fn add_to_holder(
     answer: &mut Answer,
     server: &Server,
     pod: &RequestRead,
@@ -61,7 +61,7 @@ pub(super) async fn add_to_holder(
 }
 
 /// Describes the leases of a pod that no longer exists, as a suffix for the error. Empty if there are none.
-pub(super) async fn of_missing_pod(server: &Server, name: &str) -> String {
+pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> String {
     let (client, clock) = (&server.client, &server.clock);
     let all = match limits::list_both(client, clock, None).await {
         Ok(all) => all,
