@@ -82,7 +82,7 @@ impl Driver {
             }
             self.lead(now);
             while let Some(effect) = self.ledger.poll_effect() {
-                self.executor.start(effect);
+                self.executor.start(effect, &self.ledger);
             }
             passes = passes.wrapping_add(1);
             self.audit(passes);

@@ -18,8 +18,9 @@ use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
 use crate::ledger::{
-    ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, LimitKey,
-    LimitWords, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid, WriteOutcome,
+    ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
+    LimitKey, LimitWords, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid,
+    WriteOutcome,
 };
 
 /// Starts effects, and owns the tasks that carry them out.
@@ -67,7 +68,7 @@ impl Executor {
 
     /// Starts an effect. Its answer goes to the driver's queue. The ledger asks for at most one effect at a time for each
     /// limit and each request, so the number of waiting effects is bounded.
-    pub(super) fn start(&mut self, effect: Effect) {
+    pub(super) fn start(&mut self, effect: Effect, ledger: &Ledger) {
         trace!(?effect, "asked for");
         while self.tasks.try_join_next().is_some() {}
         let turn = match &effect {
@@ -87,10 +88,14 @@ impl Executor {
             | Effect::ListRequests { .. }
             | Effect::ReadNode(_) => self.reads.anywhere(),
         };
+        let ahead = match &effect {
+            Effect::Patch(patch) => ledger.ahead_for(patch),
+            _ => None,
+        };
         let own = self.carrier.clone();
         self.tasks.spawn(async move {
             let _turn = turn.comes().await;
-            let command = own.carry_out(effect).await;
+            let command = own.carry_out(effect, ahead).await;
             // There is no receiver when the controller stops.
             let _ = own.answers.send(Intake::Happened(command)).await;
         });
@@ -103,11 +108,11 @@ impl Executor {
 }
 
 impl Carrier {
-    async fn carry_out(&self, effect: Effect) -> Command {
+    async fn carry_out(&self, effect: Effect, ahead: Option<u32>) -> Command {
         match effect {
             Effect::WriteStatus(write) => self.write_status(*write).await,
             Effect::ReadLimit(limit) => self.read_limit(limit).await,
-            Effect::Patch(patch) => self.patch_request(*patch).await,
+            Effect::Patch(patch) => self.patch_request(*patch, ahead).await,
             Effect::ReadRequest {
                 uid,
                 kind,
@@ -188,10 +193,11 @@ impl Carrier {
         Command::LimitRead { limit, found }
     }
 
-    async fn patch_request(&self, patch: RequestPatch) -> Command {
+    async fn patch_request(&self, patch: RequestPatch, ahead: Option<u32>) -> Command {
         let kind = patch.kind();
         let at = Address::of_request(patch.kind, &patch.namespace, &patch.name);
-        let (part, operations) = translate::request_patch(&patch);
+        let (part, mut operations) = translate::request_patch(&patch);
+        operations.extend(translate::ahead_operation(&patch.action, ahead));
         let answer = self.transport.patch(&at, part, &operations).await;
         self.metrics.wrote(patch_word(&patch), &answer);
         let outcome = match answer {

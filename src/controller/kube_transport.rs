@@ -25,20 +25,19 @@ use super::transport::{
     Watched,
 };
 use super::wire::{
-    collection, event_manifest, heeded, is_out_of_service, limit_kind, namespace, path,
-    pod_metadata, resource, watched, within,
+    collection, event_manifest, failure, heeded, is_out_of_service, lease, lease_news, limit_kind,
+    namespace, path, pod_metadata, resource, watched, within,
 };
 use super::{guards, lists, metadata, wire};
 use crate::api::{names, served};
 use crate::apiserver::{self, JSON, JSON_PATCH};
 use crate::client::ServerClock;
-use crate::election::{LeaseNews, LeaseObject, Record};
+use crate::election::{self, LeaseNews, LeaseObject, Record};
 use crate::ledger::{
     ChildWrite, ClaimDeletion, Guard, HolderKind, Name, RequestView, StatusWrite, Uid, Version,
 };
 
 mod jobs;
-mod lease;
 
 use jobs::Priorities;
 
@@ -156,6 +155,23 @@ impl KubeTransport {
         let page = metadata::page(&self.client, api.resource_url(), after).await?;
         let next = page.metadata.continue_.filter(|token| !token.is_empty());
         Ok((page.items.into_iter().map(pod_metadata).collect(), next))
+    }
+
+    /// Creates the election Lease, or replaces the version `base`.
+    async fn write_lease(
+        &self,
+        at: &Address,
+        base: Option<&LeaseObject>,
+        record: &Record,
+    ) -> Result<LeaseObject, Failure> {
+        let namespace = at.namespace.as_ref().map_or("", Name::as_str);
+        let body = election::manifest(namespace, at.name.as_str(), base, record);
+        let (method, path) = match base {
+            Some(_) => (Method::PUT, path(at)),
+            None => (Method::POST, collection(at)),
+        };
+        let answer = self.send(method, &path, Some(&body)).await?;
+        lease(answer.map_err(failure)?)
     }
 
     fn pod(&self, wire: PodWire) -> RequestView {
@@ -371,8 +387,16 @@ impl Transport for KubeTransport {
         Ok(served::document_lacks(&document))
     }
 
+    // Lease requests use `send` instead of `call` and so ignore `Retry-After`: the election
+    // schedules its own retries.
     async fn get_lease(&self, at: &Address) -> Result<Option<LeaseObject>, Failure> {
-        self.read_lease(at).await
+        let (method, body) = (Method::GET, None::<&Value>);
+        let answer = self.send(method, &path(at), body).await?;
+        match answer.map_err(failure) {
+            Ok(value) => lease(value).map(Some),
+            Err(Failure::NotFound(_)) => Ok(None),
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn create_lease(&self, at: &Address, record: &Record) -> Result<LeaseObject, Failure> {
@@ -389,7 +413,11 @@ impl Transport for KubeTransport {
     }
 
     fn watch_lease(&self, at: &Address) -> BoxStream<'static, LeaseNews> {
-        self.news_of_lease(at)
+        let api: Api<DynamicObject> = self.api(Kind::Lease, at.namespace.as_ref());
+        // The controller's role only grants access to this one Lease.
+        let config = Config::default().fields(&format!("metadata.name={}", at.name));
+        self.reach
+            .renewed(move || lease_news(lists::watch_newest(api.clone(), config.clone())))
     }
 
     fn server_micros(&self) -> u64 {

@@ -17,8 +17,8 @@ use crate::api::claim::{ClaimGrant, ClaimPhase as ApiPhase, SlotClaimSpec, SlotC
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, claim_grant, claim_view, claim_wants};
 use crate::ledger::{
-    Amount, Ask, Attempt, ClaimAction, Gates, Granted, GrantedLease, Name, Progress, RequestView,
-    Span,
+    Amount, Ask, Attempt, ClaimAction, Gates, Granted, GrantedLease, Name, Progress, RequestAction,
+    RequestView, Span,
 };
 
 /// Maximum number of characters of a status message; the API refuses longer ones.
@@ -220,6 +220,19 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             add("/status/phase", json!("Released")),
         ],
     }
+}
+
+/// Returns the operation that sets `status.ahead`, if the patch writes a message that it belongs
+/// to. The API server prunes a null, which clears the position of an earlier message.
+pub(crate) fn ahead_operation(
+    action: &RequestAction,
+    ahead: Option<u32>,
+) -> Option<PatchOperation> {
+    let has_message = matches!(
+        action,
+        RequestAction::Claim(ClaimAction::Explain { .. } | ClaimAction::Refuse { .. })
+    );
+    has_message.then(|| add("/status/ahead", json!(ahead)))
 }
 
 /// Tests that the claim still waits, in this attempt. The schema gives every claim a status, so these fields always exist.

@@ -15,6 +15,7 @@ mod pod_wire;
 mod status;
 
 pub use child::{child_manifest, child_patch};
+pub(crate) use claim::ahead_operation;
 pub use claim::claim;
 pub(crate) use guarded::Guarded;
 #[cfg(feature = "cli")]
