@@ -1,8 +1,8 @@
-//! The one loop that owns the ledger: it hands messages to the ledger, starts the effects that the ledger asks for, and
-//! sleeps until the next deadline.
+//! The event loop that owns the ledger: feeds it messages, starts the resulting effects, and sleeps
+//! until the next deadline.
 //!
-//! The driver handles all messages that have arrived before it asks for effects, so that a burst costs one pass and one
-//! status write. It decides nothing.
+//! Queued messages are handled as a batch before effects are polled, so a burst costs one pass and
+//! one status write. The driver makes no decisions about slots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,38 +21,39 @@ use super::metrics::Metrics;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
 
-/// Longest time that the driver sleeps. Its heartbeat comes at least this often.
+/// Maximum sleep between passes, and so between heartbeats.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// Passes from one audit to the next, in debug builds. An audit costs more than a pass, and a wrong state is usually still
-/// wrong a few passes later.
+/// Number of passes between audits in debug builds. An audit costs more than a pass, and corrupt
+/// state usually persists for several passes.
 const AUDIT_EVERY: u64 = 8;
-/// With this many requests or more there is no audit.
+/// Audits are skipped at or above this number of requests.
 const AUDITED_MAX: usize = 500;
 
-/// What the driver works with.
+/// State of the event loop.
 pub(super) struct Driver {
     pub(super) ledger: Ledger,
     pub(super) transport: Shared,
     pub(super) executor: Executor,
     pub(super) metrics: Metrics,
     pub(super) news: Receiver<Intake>,
-    /// Number of first lists that have not arrived yet. Decisions begin after the last one.
+    /// Number of initial lists still outstanding. The ledger makes no decisions until all have
+    /// arrived.
     pub(super) lists_missing: usize,
-    /// True once all first lists have arrived.
+    /// True once all initial lists have arrived.
     pub(super) ready: Arc<watch::Sender<bool>>,
     pub(super) stop: watch::Receiver<bool>,
-    /// Beats after each pass.
+    /// Updated after each pass.
     pub(super) heartbeat: Heartbeat,
-    /// The right to write. `None` without election.
+    /// The permission to write. `None` if leader election is disabled.
     pub(super) mandate: Option<MandateSeen>,
-    /// Tells the election the lowest epoch in which this controller can write every status.
+    /// Publishes to the election the lowest epoch in which this controller can write every status.
     pub(super) needed: watch::Sender<u64>,
-    /// New terms, which are announced by events. Without election there is no receiver.
+    /// New terms to announce as events. Has no receiver if leader election is disabled.
     pub(super) terms: Sender<Epoch>,
 }
 
 impl Driver {
-    /// Runs until told to stop, then waits for the answers to what was sent.
+    /// Runs until shutdown is requested, then waits for in-flight requests.
     pub(super) async fn run(mut self) {
         let start = Instant::now();
         let mut scrapes = self.metrics.asked();
@@ -92,7 +93,7 @@ impl Driver {
             self.heartbeat.beat();
         }
         info!("shutting down: waiting for requests in flight");
-        // The answers need a receiver, or their senders would hang.
+        // Keep receiving responses, or their senders would block.
         let drain = self.executor.drain();
         tokio::pin!(drain);
         loop {
@@ -106,7 +107,7 @@ impl Driver {
         }
     }
 
-    /// Whether this controller may write now.
+    /// Returns whether this controller is currently allowed to write.
     fn has_mandate(&self) -> bool {
         let mandate = self.mandate.as_ref();
         mandate.is_none_or(|mandate| mandate.left().is_some())
@@ -115,7 +116,7 @@ impl Driver {
     fn take(&mut self, now: Now, news: Intake) {
         match news {
             Intake::Happened(command) => {
-                trace!(tick = now.tick.0, ?command, "heard");
+                trace!(tick = now.tick.0, ?command, "received command");
                 faults::hang_at(&command);
                 self.ledger.handle(now, command);
             }
@@ -124,7 +125,7 @@ impl Driver {
                 if self.lists_missing == 0 && !*self.ready.borrow() {
                     info!(
                         requests = self.ledger.requests_len(),
-                        "all watches have listed"
+                        "initial sync of all watches complete"
                     );
                     self.ready.send_replace(true);
                 }
@@ -132,7 +133,8 @@ impl Driver {
         }
     }
 
-    /// Tells the ledger when this controller leads, and tells the election which epoch the ledger needs.
+    /// Publishes the epoch that the ledger requires, and notifies the ledger when this controller
+    /// becomes leader.
     fn lead(&mut self, now: Now) {
         let needed = self.ledger.epoch_needed();
         self.needed.send_if_modified(|known| {
@@ -140,7 +142,7 @@ impl Driver {
             *known = needed.0;
             changed
         });
-        // Tokens are based on the server's clock, so the controller cannot lead before it knows that clock.
+        // Tokens are derived from the server's clock, so leading requires a reading of that clock.
         if !*self.ready.borrow() || now.server == Micros(0) {
             return;
         }
@@ -151,10 +153,10 @@ impl Driver {
         if let Some(epoch) = epoch
             && self.ledger.epoch() < Some(epoch)
         {
-            info!(epoch = epoch.0, "decisions begin in this epoch");
+            info!(epoch = epoch.0, "started reconciling as leader");
             self.ledger.handle(now, Command::Lead { epoch });
             self.metrics.lead(&self.ledger, self.has_mandate());
-            // An event announces the term. It is not worth waiting for when the channel is full or has no receiver.
+            // The announcement is best effort: skip it if the channel is full or closed.
             let _ = self.terms.try_send(epoch);
         }
     }
@@ -169,14 +171,15 @@ impl Driver {
 
     fn now(&self, start: Instant) -> Now {
         let tick = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-        // In some places tick 0 means "never", so ticks begin at 1. One millisecond makes no difference.
+        // Tick 0 means "never" in some places, so start at 1. The 1 ms error is harmless.
         Now {
             tick: Tick(tick.max(1)),
             server: Micros(self.transport.server_micros()),
         }
     }
 
-    /// In debug builds, an independent auditor checks the state every few passes. A finding is a bug, and ends the process.
+    /// In debug builds, checks the ledger's invariants every few passes. A violation is a bug and
+    /// terminates the process.
     fn audit(&self, pass: u64) {
         if cfg!(debug_assertions)
             && pass.is_multiple_of(AUDIT_EVERY)

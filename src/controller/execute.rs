@@ -1,6 +1,9 @@
-//! Carries out effects. An effect is a request to the API server, and its answer goes back to the driver as a command. A
-//! `Lane` for each sort of request limits how many are in flight. Nothing is retried here, and no answer is judged.
-//! Dropping the executor cancels all requests in flight, so a controller that is dropped sends nothing more.
+//! Executes the ledger's effects as API requests and returns the responses to the driver as
+//! commands.
+//!
+//! Each class of request has an [`InFlightLimiter`]. Retries and all other decisions are left to
+//! the ledger. Dropping the executor cancels all in-flight requests, so a dropped controller sends
+//! nothing further.
 
 use std::sync::Arc;
 
@@ -23,7 +26,7 @@ use crate::ledger::{
     WriteOutcome,
 };
 
-/// Starts effects, and owns the tasks that carry them out.
+/// Spawns and owns the tasks that execute effects.
 pub(super) struct Executor {
     carrier: Carrier,
     tasks: JoinSet<()>,
@@ -32,14 +35,14 @@ pub(super) struct Executor {
     reads: Lane,
 }
 
-/// Carries out one effect.
+/// Executes a single effect.
 #[derive(Clone)]
 struct Carrier {
     transport: Shared,
     answers: Sender<Intake>,
     events: EventLane,
     metrics: Metrics,
-    /// Namespaces that are served. Empty means all.
+    /// Namespaces to serve. Empty means all namespaces.
     scopes: Arc<[Name]>,
 }
 
@@ -66,10 +69,12 @@ impl Executor {
         }
     }
 
-    /// Starts an effect. Its answer goes to the driver's queue. The ledger asks for at most one effect at a time for each
-    /// limit and each request, so the number of waiting effects is bounded.
+    /// Starts an effect, whose result is sent to the driver's queue.
+    ///
+    /// The ledger has at most one outstanding effect per limit and per request, which bounds the
+    /// number of waiting tasks.
     pub(super) fn start(&mut self, effect: Effect, ledger: &Ledger) {
-        trace!(?effect, "asked for");
+        trace!(?effect, "starting effect");
         while self.tasks.try_join_next().is_some() {}
         let turn = match &effect {
             Effect::Event(event) => {
@@ -96,12 +101,12 @@ impl Executor {
         self.tasks.spawn(async move {
             let _turn = turn.comes().await;
             let command = own.carry_out(effect, ahead).await;
-            // There is no receiver when the controller stops.
+            // The receiver is gone during shutdown.
             let _ = own.answers.send(Intake::Happened(command)).await;
         });
     }
 
-    /// Waits for the answers to all effects. The caller starts no further effects.
+    /// Waits for all started effects to complete. The caller must not start any more.
     pub(super) async fn drain(&mut self) {
         while self.tasks.join_next().await.is_some() {}
     }
@@ -148,19 +153,19 @@ impl Carrier {
             Err(Failure::NotFound(_)) => WriteOutcome::NotFound,
             Err(Failure::Conflict(_)) => WriteOutcome::Conflict,
             Err(Failure::Invalid(message)) => {
-                warn!(limit = %write.limit, error = %message, "a rule of the API server refused a status");
+                warn!(limit = %write.limit, error = %message, "status write failed API server validation");
                 WriteOutcome::Invalid(message)
             }
             Err(Failure::Refused(message)) => {
-                warn!(limit = %write.limit, error = %message, "a status write was refused");
+                warn!(limit = %write.limit, error = %message, "status write was rejected");
                 WriteOutcome::Refused(message)
             }
             Err(Failure::Busy(message)) => {
-                warn!(limit = %write.limit, error = %message, "a status write has to wait");
+                warn!(limit = %write.limit, error = %message, "status write was throttled");
                 WriteOutcome::Busy
             }
             Err(Failure::Unknown(message)) => {
-                warn!(limit = %write.limit, error = %message, "a status write was not answered");
+                warn!(limit = %write.limit, error = %message, "status write got no response");
                 WriteOutcome::Unknown
             }
         };
@@ -171,7 +176,8 @@ impl Carrier {
         }
     }
 
-    /// Writes the conditions of a limit. The ledger needs no answer, because the watch shows the result.
+    /// Writes only the conditions of a limit. The ledger needs no response because the watch
+    /// delivers the result.
     async fn describe_limit(&self, words: LimitWords) -> Command {
         let at = Address::of_limit(&words.limit);
         let operations = translate::words_patch(&words);
@@ -179,7 +185,7 @@ impl Carrier {
         let answer = answer.await;
         self.metrics.wrote("conditions", &answer);
         if let Err(failure) = answer {
-            debug!(limit = %words.limit, %failure, "the conditions of a limit were not written");
+            debug!(limit = %words.limit, %failure, "failed to write limit conditions");
         }
         Command::Tick
     }
@@ -207,15 +213,15 @@ impl Carrier {
             Err(
                 Failure::Conflict(message) | Failure::Invalid(message) | Failure::Refused(message),
             ) => {
-                debug!(request = %patch.name, ?kind, error = %message, "a patch was refused");
+                debug!(request = %patch.name, ?kind, error = %message, "patch was rejected");
                 PatchOutcome::Refused(message)
             }
             Err(Failure::Busy(message)) => {
-                warn!(request = %patch.name, ?kind, error = %message, "a patch has to wait");
+                warn!(request = %patch.name, ?kind, error = %message, "patch was throttled");
                 PatchOutcome::Busy
             }
             Err(Failure::Unknown(message)) => {
-                warn!(request = %patch.name, ?kind, error = %message, "a patch was not answered");
+                warn!(request = %patch.name, ?kind, error = %message, "patch got no response");
                 PatchOutcome::Unknown
             }
         };
@@ -268,8 +274,8 @@ impl Carrier {
         }
     }
 
-    /// Lists the requests of all namespaces that are served. New limits grant nothing until this is done, so several lists
-    /// are in flight at the same time.
+    /// Lists the requests in all served namespaces. The lists run concurrently because new limits
+    /// grant nothing until they finish.
     async fn list_requests(&self, ticket: u64) -> Command {
         let scopes: Vec<Option<&Name>> = if self.scopes.is_empty() {
             vec![None]
@@ -292,7 +298,7 @@ impl Carrier {
             objects.into_iter().filter_map(request).collect()
         });
         if let Err(failure) = &listed {
-            warn!(%failure, "pods, claims and Jobs could not be listed");
+            warn!(%failure, "failed to list pods, claims and Jobs");
         }
         Command::RequestsListed {
             ticket,
@@ -324,13 +330,13 @@ impl Carrier {
         let outcome = match answer {
             Ok(Some(Object::Limit(object))) => ChildOutcome::Written(object),
             Ok(None) => ChildOutcome::Deleted,
-            Ok(Some(_)) => ChildOutcome::Doubtful("the answer was no limit".to_owned()),
+            Ok(Some(_)) => ChildOutcome::Doubtful("the response was not a limit".to_owned()),
             Err(Failure::Unknown(message) | Failure::Busy(message)) => {
-                debug!(%limit, error = %message, "the write of a derived limit was not answered");
+                debug!(%limit, error = %message, "derived limit write got no response");
                 ChildOutcome::Unknown
             }
             Err(failure) => {
-                debug!(%limit, %failure, "a derived limit was not written");
+                debug!(%limit, %failure, "failed to write derived limit");
                 ChildOutcome::Doubtful(failure.to_string())
             }
         };

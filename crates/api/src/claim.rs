@@ -7,7 +7,7 @@
 //! generated CRD (`crds.rs`) and against a real server (`tests/it/crds.rs`).
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON,
+    CustomResourceDefinition, JSON, JSONSchemaProps,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, CustomResourceExt};
@@ -303,6 +303,34 @@ pub struct SlotClaimStatus {
     pub expires_at: Option<Time>,
 }
 
+/// The queue position in the status of a `SlotClaim`.
+///
+/// It is deserialized from the same object as [`SlotClaimStatus`]. A new field in that type would
+/// break applications that build it with a struct literal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ClaimQueueStatus {
+    /// The number of requests ahead in the queue when `status.message` was written. `None` if the
+    /// claim is not queued, or if the controller or the CRD predates this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<u32>,
+}
+
+/// Returns the schema of [`ClaimQueueStatus::ahead`].
+fn ahead_schema() -> JSONSchemaProps {
+    let description = "Number of requests ahead of this claim in the queue when `message` was written. \
+        Informational: it is not updated as the queue advances, and counting stops at 1000. \
+        Absent if the claim is not queued.";
+    JSONSchemaProps {
+        description: Some(description.to_owned()),
+        type_: Some("integer".to_owned()),
+        format: Some("int32".to_owned()),
+        minimum: Some(0.0),
+        ..JSONSchemaProps::default()
+    }
+}
+
 /// Highest attempt. It means that the claim was given up for good.
 pub const LAST_ATTEMPT: i64 = 1 << 32;
 
@@ -393,6 +421,8 @@ pub fn crd() -> CustomResourceDefinition {
         if let Some(status) = status {
             status.default = Some(JSON(serde_json::json!({})));
             status.nullable = None;
+            let fields = status.properties.get_or_insert_default();
+            fields.insert("ahead".to_owned(), ahead_schema());
         }
     }
     crd

@@ -130,7 +130,8 @@ pub use data::{
     Tick, Token, Uid, Units, Version, Wants, WriteOutcome, bounds, is_misspelt, later_format,
 };
 pub use messages::{
-    Cause, NO_PODS, Told, ahead_in, is_met_by_controllers, is_missing, lacks_room, unread,
+    Cause, NO_PODS, Reason, RequestPhase, Told, ahead_in, is_met_by_controllers, is_missing,
+    lacks_room, unread,
 };
 pub use questions::{LimitSummary, RequestState, Trouble, Wait, Waiter};
 

@@ -1,28 +1,30 @@
-//! How much of the controller's memory the requests of one namespace may take.
+//! Memory quotas for requests, per namespace and in total.
 //!
-//! The weight of a request is about the number of kilobytes that it takes: the limits it names, its labels and its
-//! annotations. A followed request is one that the ledger keeps in memory. If a namespace, or all of them together,
-//! have reached their bound, a waiting request is not followed. Its gate stays closed, an event says why, and all
-//! requests are listed again when others have gone. Holders are always followed, whatever their weight, because their
-//! slots are taken. This module decides nothing about slots. Tested in `testing/bounds.rs`.
+//! The weight of a request approximates its size in kilobytes: the limits it names, its labels and
+//! its annotations. A request is tracked if the ledger keeps it in memory. Once either quota is
+//! reached, new waiting requests are not tracked: their gates stay closed, an event reports why,
+//! and all requests are relisted when memory becomes available.
+//!
+//! Holders are always tracked, whatever their weight, because they occupy slots. This module makes
+//! no decisions about slots. Tested in `ledger/tests/bounds.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::data::{About, Name, RequestView, Uid};
-use super::messages::{Cause, Notice, explain};
+use super::messages::{Cause, Notice};
 
-/// The weights of all followed requests, in kilobytes.
+/// The total weight of tracked requests, in kilobytes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Tenants {
     weights: BTreeMap<Name, usize>,
     total: usize,
-    /// Namespaces of which a request was turned away.
+    /// Namespaces in which a request was rejected for exceeding a quota.
     turned_away: BTreeSet<Name>,
 }
 
 impl Tenants {
-    /// The weight of a request of this namespace has changed. It is 0 while the request is not followed.
+    /// Records a change in the weight of a request in `namespace`. An untracked request weighs 0.
     pub(super) fn change(&mut self, namespace: &Name, before: usize, now: usize) {
         if before == now {
             return;
@@ -44,13 +46,14 @@ impl Tenants {
 }
 
 impl Ledger {
-    /// Whether a waiting request can be followed. If not, an event says so.
+    /// Returns whether a waiting request fits in the quota, and emits an event if it does not.
     pub(super) fn may_follow(&mut self, view: &RequestView) -> bool {
         if self.has_room_for(&view.namespace, view.weight()) {
             return true;
         }
         self.stats.requests_beyond_bound = self.stats.requests_beyond_bound.saturating_add(1);
-        // If it is followed later, it will look newer than it is, so recounts cannot use the last list any more.
+        // If the request is tracked later, it will appear newer than it is, so recounts can no
+        // longer use the last list.
         self.recounts.forget_list();
         self.tenants.turned_away.insert(view.namespace.clone());
         if self.leads() {
@@ -61,7 +64,7 @@ impl Ledger {
                 name: view.name.clone(),
             };
             let cause = Cause::TooManyRequests;
-            let note = explain(&cause, None);
+            let note = cause.sentence();
             self.tell(about, Notice::Waits(cause, note));
         }
         false
@@ -74,7 +77,7 @@ impl Ledger {
         own <= most.namespace && all <= most.total
     }
 
-    /// A followed request was edited. If it waits and has become too heavy, what it asks for is dropped from memory.
+    /// Drops the parsed contents of a waiting request if an edit has pushed it over the quota.
     pub(super) fn lighten_if_too_heavy(&self, uid: &Uid, view: &mut RequestView) {
         let Some(known) = self.requests.get(uid) else {
             return;
@@ -85,7 +88,8 @@ impl Ledger {
         }
     }
 
-    /// Whether requests that were turned away may be followed now: then all are to be listed again.
+    /// Returns `true` if rejected requests may now fit in the quota, in which case the caller must
+    /// relist all requests.
     pub(super) fn has_room_again(&mut self) -> bool {
         let tenants = &self.tenants;
         let most = self.options.memory;
@@ -99,7 +103,8 @@ impl Ledger {
     }
 }
 
-/// Requests are listed again only when a tenth of the bound is free, so that lists do not follow each other quickly.
+/// Returns the low watermark for a quota. Waiting until a tenth of the quota is free prevents
+/// back-to-back lists.
 fn nine_tenths(most: usize) -> usize {
     most.saturating_sub(most / 10)
 }

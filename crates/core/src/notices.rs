@@ -1,8 +1,8 @@
-//! Decides which events are sent. They are few, and never delay a grant.
+//! Emits Kubernetes events, with rate limiting and deduplication. Events never delay a grant.
 //!
-//! A pod gets an event about its wait after two seconds, and another one only when the cause changes. A token bucket
-//! bounds all events together. Events that are held back are summarised on the limit. The texts are in
-//! `messages/events.rs`, and are composed only for events that are sent.
+//! A waiting pod gets an event after two seconds, and another only when the cause changes. One
+//! token bucket limits all events. Suppressed events are summarised in an event on the limit. The
+//! messages are in `messages/events.rs` and are formatted only for events that are emitted.
 
 use std::collections::BTreeMap;
 
@@ -16,27 +16,27 @@ use super::limit::Limit;
 use super::messages::{Cause, Notice};
 use super::timers::Timer;
 
-/// Longest note of an event, in bytes (the API refuses notes over 1 kB).
+/// Maximum length of an event note, in bytes. The API server rejects notes over 1 kB.
 const NOTE_BYTES_MAX: usize = 1_000;
 
-/// What decides whether an event is sent.
+/// Rate-limiting state for events.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Notices {
     bucket: Bucket,
-    /// Events that were held back, by the limits that they were about.
+    /// Number of suppressed events per limit.
     held_back: BTreeMap<LimitKey, u64>,
 }
 
-/// A token bucket over the ledger's own ticks.
+/// A token bucket driven by the ledger's ticks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Bucket {
-    /// Tokens that are left, in thousandths. `None`: the bucket is full.
+    /// Remaining tokens, in thousandths, or `None` if the bucket is full.
     level: Option<u64>,
     at: Tick,
 }
 
 impl Bucket {
-    /// Takes one token if there is one.
+    /// Takes a token. Returns `false` if none is available.
     fn take(&mut self, now: Tick) -> bool {
         let gained = now.since(self.at).0.saturating_mul(EVENTS_PER_SECOND);
         let most = EVENTS_BURST.saturating_mul(1000);
@@ -48,7 +48,8 @@ impl Bucket {
         level >= 1000
     }
 
-    /// Whether there is a token for an event about a single request. The last token is kept for other events.
+    /// Returns whether a token is available for an event about a single request. The last token is
+    /// reserved for other events.
     fn has_room(&self, now: Tick) -> bool {
         let mut copy = self.clone();
         copy.take(now) && copy.take(now)
@@ -56,7 +57,7 @@ impl Bucket {
 }
 
 impl Ledger {
-    /// Sends an event if the bucket allows it. Returns whether it was sent.
+    /// Emits an event if the rate limit allows it. Returns `true` if it was emitted.
     pub(super) fn tell(&mut self, about: About, news: Notice) -> bool {
         if !self.options.events || !self.notices.bucket.take(self.context.now.tick) {
             self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
@@ -74,7 +75,7 @@ impl Ledger {
         true
     }
 
-    /// Sends an event about a limit that exists.
+    /// Emits an event about a limit, if the limit exists.
     pub(super) fn tell_limit(&mut self, key: &LimitKey, news: Notice) -> bool {
         let Some(uid) = self.context.limits.uid(key).cloned() else {
             return false;
@@ -83,7 +84,7 @@ impl Ledger {
         self.tell(About::Limit { key, uid }, news)
     }
 
-    /// Sends an event about a pod or claim.
+    /// Emits an event about a pod or claim.
     pub(super) fn tell_request(&mut self, uid: &Uid, news: Notice) -> bool {
         let Some(request) = self.requests.get(uid) else {
             return false;
@@ -98,7 +99,7 @@ impl Ledger {
         self.tell(about, news)
     }
 
-    /// Sets a timer for a waiting request. If it still waits then, an event says why.
+    /// Schedules an event that reports why a request is waiting, if it is still waiting by then.
     pub(super) fn notice_soon(&mut self, uid: &Uid) {
         if self.options.events {
             let at = self.context.now.tick.after(NOTICE_AFTER);
@@ -106,18 +107,19 @@ impl Ledger {
         }
     }
 
-    /// Sends an event that says why a request waits, if that was not said yet.
+    /// Emits an event that reports why a request is waiting, unless that cause was already
+    /// reported.
     pub(super) fn notice(&mut self, uid: &Uid) {
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
             return;
         };
-        // An event has already said why a Job gave up.
+        // A failing Job already has an event that reports why.
         if !request.is_waiting() || request.is_failing() || !self.options.events {
             return;
         }
-        // The cause may change although nothing happens to the request, so it is looked at again from time to time.
-        // The more requests there are, the longer the pause.
+        // The cause can change without any update to the request, so recheck it periodically. The
+        // interval grows with the number of requests.
         let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
         let pause = Span::seconds(waiting / NOTICES_PER_SECOND).max(RECHECK_EVERY);
         self.work.wake(now.after(pause), Timer::Notice(uid.clone()));
@@ -126,14 +128,15 @@ impl Ledger {
             return;
         };
         let told = request.told();
-        // An event of its own says that a grant cannot be cancelled, and has to stay the latest one.
+        // A separate event reports that the grant cannot be aborted, and it must remain the latest.
         if request.abort_fails(now).is_some() {
             return;
         }
         if cause == Cause::RequestDeleting || told.is_some_and(|it| same_for_people(it, &cause)) {
             return;
         }
-        // A request without a shape is in no queue, so it does not count in the summary of the limit that it names.
+        // A request without a shape is not in any queue, so it is excluded from the summary of the
+        // limit it names.
         let waits_for = place.shape().and(cause.limit()).cloned();
         let has_room = self.notices.bucket.has_room(now);
         if has_room {
@@ -142,7 +145,7 @@ impl Ledger {
             let note = self
                 .context
                 .explain_among(place, namespace, &cause, true, reserver);
-            if self.tell_request(uid, Notice::Waits(cause.clone(), note.clone())) {
+            if self.tell_request(uid, Notice::Waits(cause.clone(), note.text.clone())) {
                 self.ask(uid, |request, context, actions| {
                     request.explain(cause.reason(), &note, context, actions);
                     request.set_told(cause);
@@ -153,7 +156,7 @@ impl Ledger {
         self.hold_back(waits_for);
     }
 
-    /// Counts an event that could not be sent, for the limit that it was about.
+    /// Counts a suppressed event towards the summary of its limit.
     fn hold_back(&mut self, limit: Option<LimitKey>) {
         let Some(key) = limit else { return };
         let count = self.notices.held_back.entry(key).or_default();
@@ -164,7 +167,7 @@ impl Ledger {
         *count = count.saturating_add(1);
     }
 
-    /// Sends one event on each limit whose waiting requests did not get events of their own.
+    /// Emits one summary event on each limit whose waiting requests had their events suppressed.
     pub(super) fn summarise(&mut self) {
         let limits = &self.context.limits;
         let held_back = &mut self.notices.held_back;
@@ -184,7 +187,7 @@ impl Ledger {
         }
     }
 
-    /// A term begins: sends an event about each limit that is in quarantine already.
+    /// Emits an event for each limit that is already quarantined at the start of a leadership term.
     pub(super) fn tell_quarantines(&mut self) {
         let all = self.context.limits.iter();
         let set_aside = all.filter(|(_, limit)| limit.quarantine().is_some());
@@ -194,7 +197,7 @@ impl Ledger {
         }
     }
 
-    /// Quarantine begins or ends: the status may not be writable, so an event says it.
+    /// Emits an event for the start or end of a quarantine, since the status may not be writable.
     pub(super) fn tell_quarantine(&mut self, key: &LimitKey) {
         let quarantine = self.context.limits.get(key).and_then(Limit::quarantine);
         let news = quarantine.map_or(Notice::QuarantineEnded, Notice::Quarantined);
@@ -202,7 +205,8 @@ impl Ledger {
     }
 }
 
-/// Whether users need no new event, because the new cause is temporary, or because the request still waits for room.
+/// Returns `true` if the new cause needs no event: it is unchanged or transient, or the request is
+/// still waiting for capacity.
 fn same_for_people(told: &Cause, now: &Cause) -> bool {
     let room = |cause: &Cause| matches!(cause, Cause::NoRoom(_) | Cause::Reserved(_));
     told == now

@@ -10,8 +10,10 @@ mod answers;
 use std::collections::BTreeMap;
 
 use super::Ledger;
-use super::data::{Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, Uid, Units};
-use super::messages::{Cause, Told, WAITING_FOR_SLOTS};
+use super::data::{
+    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, RequestPatch, Uid, Units,
+};
+use super::messages::{Cause, Reason, RequestPhase, Told};
 use super::queue::{Place, ShapeId, Turn};
 use super::request::{Request, Stage, Uncounted};
 pub use answers::{LimitSummary, RequestState, Trouble, Wait, Waiter};
@@ -67,7 +69,7 @@ impl Ledger {
         for (_, cause) in self.causes() {
             let is_next = matches!(cause, Cause::Reserved(_));
             let reason = if is_next {
-                WAITING_FOR_SLOTS
+                Reason::WaitingForSlots.as_str()
             } else {
                 cause.reason()
             };
@@ -262,14 +264,22 @@ impl Ledger {
                     .explain_among(place, namespace, &cause, knows_all, reserver);
                 Told::waiting(&cause, message)
             }
-            RequestState::Granting => {
-                Told::under_way("Granting", "its slots are free; they are being granted")
-            }
-            RequestState::Aborting => {
-                Told::under_way("Aborting", "its previous grant is being cancelled")
-            }
-            RequestState::Held => Told::under_way("Held", "it has what it asked for"),
+            RequestState::Granting => Told::under_way(
+                RequestPhase::Granting,
+                "its slots are free; they are being granted",
+            ),
+            RequestState::Aborting => Told::under_way(
+                RequestPhase::Aborting,
+                "its previous grant is being cancelled",
+            ),
+            RequestState::Held => Told::under_way(RequestPhase::Held, "it has what it asked for"),
         })
+    }
+
+    /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
+    /// number of requests ahead of the claim when the message in the patch was composed.
+    pub fn ahead_for(&self, patch: &RequestPatch) -> Option<u32> {
+        self.requests.get(&patch.uid)?.reported_ahead()
     }
 
     /// For whom room is reserved that this request lacks. Requests of other namespaces are not named.

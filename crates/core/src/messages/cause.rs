@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
+use super::Reason;
 use crate::data::{LimitKey, LimitKind, Name};
-
-/// The reason of a request that only lacks room.
-pub(crate) const WAITING_FOR_SLOTS: &str = "WaitingForSlots";
 
 /// What helps a request that is too large. The limit protects something, so it is not raised for one request.
 pub(super) const ASK_FOR_FEWER: &str =
@@ -76,6 +74,11 @@ pub enum Cause {
 impl Cause {
     /// One CamelCase word.
     pub const fn reason(&self) -> &'static str {
+        self.code().as_str()
+    }
+
+    /// Returns the machine-readable reason.
+    pub const fn code(&self) -> Reason {
         self.kind().0
     }
 
@@ -85,36 +88,36 @@ impl Cause {
     }
 
     /// Its reason, and whether it needs attention.
-    const fn kind(&self) -> (&'static str, bool) {
+    const fn kind(&self) -> (Reason, bool) {
         match self {
-            Self::Unsettled => ("Pending", false),
-            Self::NoRoom(_) => (WAITING_FOR_SLOTS, false),
-            Self::Reserved(_) => ("SlotsReserved", false),
-            Self::NotFound(_) => ("LimitNotFound", true),
+            Self::Unsettled => (Reason::Pending, false),
+            Self::NoRoom(_) => (Reason::WaitingForSlots, false),
+            Self::Reserved(_) => (Reason::SlotsReserved, false),
+            Self::NotFound(_) => (Reason::LimitNotFound, true),
             // Programs know this reason, and it means the same to them.
-            Self::ExceedsLimit(_) | Self::ExceedsShare(_) => ("ExceedsLimit", true),
-            Self::NoDecay(_) => ("NoDecay", true),
-            Self::Paused(_) => ("LimitPaused", false),
-            Self::NamespaceFull(_) => ("NamespaceFull", false),
-            Self::Forbidden(_) => ("NamespaceNotAllowed", true),
-            Self::PodsOnly(_) => ("PodsOnly", true),
-            Self::Deleting(_) => ("LimitDeleting", false),
-            Self::NotCounted(_) => ("LimitNotCounted", false),
-            Self::Quarantined(_) => ("LimitQuarantined", true),
-            Self::LeasesFull(_) => ("LeasesFull", true),
-            Self::WorkerUnknown(..) => ("WorkerUnknown", true),
-            Self::TooManyWorkers(_) => ("TooManyWorkers", true),
-            Self::ChildPending(_) => ("LimitPending", false),
-            Self::ChildRefused(..) => ("LimitNotCreated", true),
-            Self::NameTaken(_) => ("NameTaken", true),
-            Self::TooManyRequests => ("TooManyRequests", true),
-            Self::ForeignGate => ("OtherGates", false),
-            Self::BadAnnotation(_) => ("BadAnnotation", true),
-            Self::RequestDeleting => ("Deleting", false),
-            Self::RevealRefused(_) => ("RevealRefused", true),
-            Self::TimedOut => ("SlotTimeout", false),
-            Self::Superseded => ("Superseded", false),
-            Self::Endless => ("ControllerError", true),
+            Self::ExceedsLimit(_) | Self::ExceedsShare(_) => (Reason::ExceedsLimit, true),
+            Self::NoDecay(_) => (Reason::NoDecay, true),
+            Self::Paused(_) => (Reason::LimitPaused, false),
+            Self::NamespaceFull(_) => (Reason::NamespaceFull, false),
+            Self::Forbidden(_) => (Reason::NamespaceNotAllowed, true),
+            Self::PodsOnly(_) => (Reason::PodsOnly, true),
+            Self::Deleting(_) => (Reason::LimitDeleting, false),
+            Self::NotCounted(_) => (Reason::LimitNotCounted, false),
+            Self::Quarantined(_) => (Reason::LimitQuarantined, true),
+            Self::LeasesFull(_) => (Reason::LeasesFull, true),
+            Self::WorkerUnknown(..) => (Reason::WorkerUnknown, true),
+            Self::TooManyWorkers(_) => (Reason::TooManyWorkers, true),
+            Self::ChildPending(_) => (Reason::LimitPending, false),
+            Self::ChildRefused(..) => (Reason::LimitNotCreated, true),
+            Self::NameTaken(_) => (Reason::NameTaken, true),
+            Self::TooManyRequests => (Reason::TooManyRequests, true),
+            Self::ForeignGate => (Reason::OtherGates, false),
+            Self::BadAnnotation(_) => (Reason::BadAnnotation, true),
+            Self::RequestDeleting => (Reason::Deleting, false),
+            Self::RevealRefused(_) => (Reason::RevealRefused, true),
+            Self::TimedOut => (Reason::SlotTimeout, false),
+            Self::Superseded => (Reason::Superseded, false),
+            Self::Endless => (Reason::ControllerError, true),
         }
     }
 

@@ -1,21 +1,23 @@
-//! Everything that users read of the ledger: causes, conditions, events.
+//! User-facing text of the ledger: causes, conditions and events.
 //!
-//! These modules turn facts into sentences. They decide nothing, and know neither limits nor requests.
+//! These modules format facts that the caller supplies. They make no decisions and have no access
+//! to limits or requests.
 
 mod cause;
 mod conditions;
 mod events;
+mod reason;
 mod told;
 mod waiting;
 
 pub use cause::Cause;
-pub(crate) use cause::WAITING_FOR_SLOTS;
 pub(crate) use conditions::{
     Conditions, Facts, Quarantine, SATURATED, describe, describe_quarantine,
 };
 pub(crate) use events::Notice;
+pub use reason::{Reason, RequestPhase};
 pub use told::{NO_PODS, Told, is_met_by_controllers, is_missing, lacks_room, unread};
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
-    Ahead, Crowd, explain, in_namespace, misspelt, other_kind, timed_out, too_large,
+    Ahead, Crowd, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out, too_large,
 };

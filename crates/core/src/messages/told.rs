@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use super::{Cause, WAITING_FOR_SLOTS};
+use super::{Cause, Reason, RequestPhase, WaitMessage};
 use crate::data::LimitKey;
 
 /// The status of a request in words.
@@ -27,17 +27,12 @@ pub struct Told {
 
 impl Told {
     /// It waits, for this cause; the message has the numbers.
-    pub(crate) fn waiting(cause: &Cause, message: String) -> Self {
-        // The rest of the message has numbers, which a table of waiting requests need not repeat.
-        let brief = match lacks_room(cause.reason()) {
-            true => message.split("; ").next().unwrap_or_default().to_owned(),
-            false => message.clone(),
-        };
+    pub(crate) fn waiting(cause: &Cause, message: WaitMessage) -> Self {
         Self {
-            state: "Waiting",
+            state: RequestPhase::Waiting.as_str(),
             reason: cause.reason().into(),
-            brief,
-            message,
+            brief: message.summary.unwrap_or_else(|| message.text.clone()),
+            message: message.text,
             needs_attention: cause.needs_attention(),
             limit: cause.limit().cloned(),
         }
@@ -45,11 +40,12 @@ impl Told {
 
     /// The request is new, and nothing else is known of it yet.
     pub fn just_come() -> Self {
-        Self::waiting(&Cause::Unsettled, Cause::Unsettled.sentence())
+        Self::waiting(&Cause::Unsettled, Cause::Unsettled.sentence().into())
     }
 
     /// The controller is working on it, and users have nothing to do.
-    pub(crate) fn under_way(state: &'static str, message: &str) -> Self {
+    pub(crate) fn under_way(phase: RequestPhase, message: &str) -> Self {
+        let state = phase.as_str();
         Self {
             state,
             reason: state.into(),
@@ -58,6 +54,16 @@ impl Told {
             needs_attention: false,
             limit: None,
         }
+    }
+
+    /// Returns the `state` field as an enum. An unrecognised state counts as waiting.
+    pub fn phase(&self) -> RequestPhase {
+        RequestPhase::parse(self.state).unwrap_or(RequestPhase::Waiting)
+    }
+
+    /// Returns the `reason` field as an enum: [`Reason::Unknown`] unless the request is waiting.
+    pub fn reason(&self) -> Reason {
+        Reason::parse(&self.reason)
     }
 }
 
@@ -71,22 +77,15 @@ pub const NO_PODS: &str = "Kubernetes has created none of its pods. `kubectl des
 
 /// Whether a request with this reason names a limit or lock that does not exist.
 pub fn is_missing(reason: &str) -> bool {
-    reason == "LimitNotFound"
+    Reason::parse(reason) == Reason::LimitNotFound
 }
 
 /// Whether a request with this reason only lacks room.
 pub fn lacks_room(reason: &str) -> bool {
-    reason == WAITING_FOR_SLOTS || reason == "SlotsReserved"
+    Reason::parse(reason).is_capacity()
 }
 
 /// Whether only a controller can know this reason, because nothing in limits and pods shows it.
 pub fn is_met_by_controllers(reason: &str) -> bool {
-    matches!(
-        reason,
-        "RevealRefused"
-            | "AbortRefused"
-            | "LimitNotCreated"
-            | "TooManyRequests"
-            | "ControllerError"
-    )
+    Reason::parse(reason).is_controller_only()
 }

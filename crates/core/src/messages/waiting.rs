@@ -46,12 +46,31 @@ pub(crate) struct Crowd<'a> {
     pub(crate) namespace: &'a Name,
 }
 
+/// An explanation of why a request is waiting.
+#[derive(Debug)]
+pub(crate) struct WaitMessage {
+    /// The complete message.
+    pub(crate) text: String,
+    /// The start of the message without the usage figures, if it has any.
+    pub(crate) summary: Option<String>,
+    /// The number of requests ahead in the queue, if the message states it.
+    pub(crate) ahead: Option<u32>,
+}
+
+impl From<String> for WaitMessage {
+    fn from(text: String) -> Self {
+        Self {
+            text,
+            summary: None,
+            ahead: None,
+        }
+    }
+}
+
 /// Why a request waits. For a limit that is full or reserved for others, this includes the numbers.
-pub(crate) fn explain(cause: &Cause, crowd: Option<&Crowd<'_>>) -> String {
-    let Some(crowd) = crowd else {
-        return cause.sentence();
-    };
-    let mut text = numbers(cause, crowd);
+pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
+    let (summary, usage) = numbers(cause, crowd);
+    let mut text = format!("{summary}{usage}");
     let is_used_outside = crowd.outside.is_some_and(|(outside, _)| outside.units > 0);
     let mut separator = if is_used_outside { "; " } else { ", " };
     if let Some(own) = crowd.own {
@@ -84,7 +103,11 @@ pub(crate) fn explain(cause: &Cause, crowd: Option<&Crowd<'_>>) -> String {
             holders.join(", ")
         ));
     }
-    text
+    WaitMessage {
+        text,
+        summary: Some(summary),
+        ahead: crowd.ahead.and_then(|it| u32::try_from(it.requests).ok()),
+    }
 }
 
 /// A request asks for more slots than a limit has.
@@ -122,7 +145,7 @@ pub fn ahead_in(message: &str) -> Option<u32> {
 }
 
 /// How much of the limit is taken.
-fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> String {
+fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
     // Grants that are under way count, or a limit with free slots in its status would have no room.
     let held = crowd.status.map_or(0, LimitState::units).max(crowd.taken);
     let lacks = if let Cause::NoRoom(limit) = cause {
@@ -134,8 +157,8 @@ fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> String {
         (LimitKind::Lock, ..) => {
             let holders = crowd.status.map_or(0, |status| status.entries().count());
             let plural = if holders == 1 { "" } else { "s" };
-            let said = reserved(cause, crowd);
-            format!("{said}; it has {holders} holder{plural}")
+            let usage = format!("; it has {holders} holder{plural}");
+            (reserved(cause, crowd), usage)
         }
         (LimitKind::Limit, None, lacks) => {
             let outside = crowd.outside.filter(|(outside, _)| outside.units > 0);
@@ -146,24 +169,26 @@ fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> String {
                 None => reserved(cause, crowd),
             };
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
-            format!(
-                "{said}; {held} of {} slots are held{}",
+            let usage = format!(
+                "; {held} of {} slots are held{}",
                 crowd.capacity,
                 outside.unwrap_or_default()
-            )
+            );
+            (said, usage)
         }
         (LimitKind::Limit, Some(decay), lacks) => {
-            let said = match lacks {
-                Some(limit) => format!("{limit} has no room for {} more: ", crowd.asked),
-                None => format!("{}; ", reserved(cause, crowd)),
+            let (said, separator) = match lacks {
+                Some(limit) => (format!("{limit} has no room for {} more", crowd.asked), ':'),
+                None => (reserved(cause, crowd), ';'),
             };
-            format!(
-                "{said}{} of {} used, {} come back {}",
+            let usage = format!(
+                "{separator} {} of {} used, {} come back {}",
                 held.saturating_add(crowd.used_up),
                 crowd.capacity,
                 decay.slots,
                 every(decay.period)
-            )
+            );
+            (said, usage)
         }
     }
 }
@@ -248,6 +273,23 @@ fn named_as_asked_for(lease: &Lease) -> String {
 mod tests {
     use super::*;
 
+    /// The parser in SDKs that predate `status.ahead`. They are deployed, so it must not change.
+    fn released_parser(message: &str) -> Option<u32> {
+        message
+            .split(['.', ',', ';'])
+            .filter_map(|part| part.strip_suffix(" ahead"))
+            .find_map(|part| part.split_whitespace().next()?.parse().ok())
+    }
+
+    #[test]
+    fn released_sdks_find_the_fragments_that_they_search_for() {
+        let limit = LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
+        assert!(Cause::NotFound(limit).sentence().contains("; create it"));
+        let cause = Some("cause".to_owned());
+        let message = timed_out(HolderKind::Claim, Span::seconds(2), true, cause);
+        assert!(message.ends_with("(spec.timeoutSeconds); cause"));
+    }
+
     #[test]
     fn the_place_in_the_queue_can_be_read_back() {
         let limit = crate::data::LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
@@ -269,11 +311,14 @@ mod tests {
                 own: ahead.filter(|it| *it > 0).map(|_| 1),
                 namespace: &"a".into(),
             };
-            let why = explain(&Cause::NoRoom(limit.clone()), Some(&crowd));
+            let message = explain(&Cause::NoRoom(limit.clone()), &crowd);
+            let expected = ahead.and_then(|ahead| u32::try_from(ahead).ok());
+            assert_eq!(message.ahead, expected);
+            let why = message.text;
             let late = timed_out(HolderKind::Claim, Span::seconds(2), true, Some(why.clone()));
             for text in [why, late] {
-                let told = ahead.and_then(|ahead| u32::try_from(ahead).ok());
-                assert_eq!(ahead_in(&text), told, "{text}");
+                assert_eq!(ahead_in(&text), expected, "{text}");
+                assert_eq!(released_parser(&text), expected, "{text}");
             }
         }
     }

@@ -7,7 +7,9 @@ use super::pass::takes;
 use super::{Context, Place, Shape, ShapeId};
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, is_misspelt};
 use crate::limit::Limit;
-use crate::messages::{Cause, Crowd, explain, in_namespace, misspelt, other_kind, too_large};
+use crate::messages::{
+    Cause, Crowd, WaitMessage, explain, in_namespace, misspelt, other_kind, too_large,
+};
 
 /// Most names that are compared with one that does not exist. Requests can name any number of them.
 const COMPARED_MAX: usize = 10_000;
@@ -200,7 +202,7 @@ impl Context {
     }
 
     /// Why a request of this namespace waits, in a sentence with the current numbers.
-    pub(crate) fn explain(&self, place: &Place, namespace: &Name, cause: &Cause) -> String {
+    pub(crate) fn explain(&self, place: &Place, namespace: &Name, cause: &Cause) -> WaitMessage {
         self.explain_among(place, namespace, cause, true, None)
     }
 
@@ -213,25 +215,23 @@ impl Context {
         cause: &Cause,
         knows_all: bool,
         reserver: Option<String>,
-    ) -> String {
+    ) -> WaitMessage {
         if let Cause::NotFound(key) = cause
             && let Some(meant) = self.meant(key, namespace)
         {
-            return format!("{key} does not exist; {meant}");
+            return format!("{key} does not exist; {meant}").into();
         }
         let (Cause::NoRoom(key) | Cause::Reserved(key) | Cause::ExceedsLimit(key)) = cause else {
-            return explain(cause, None);
+            return cause.sentence().into();
         };
         let Some(limit) = self.limits.get(key) else {
-            return explain(cause, None);
+            return cause.sentence().into();
         };
         let shape = place.shape().and_then(|id| self.queues.shape(id));
         let asked = shape.and_then(|shape| shape.demand.get(key));
         if let Cause::ExceedsLimit(_) = cause {
-            return asked.map_or_else(
-                || cause.sentence(),
-                |asked| too_large(key, asked.units(), limit.capacity()),
-            );
+            let text = asked.map(|asked| too_large(key, asked.units(), limit.capacity()));
+            return text.unwrap_or_else(|| cause.sentence()).into();
         }
         let ahead = if let Place::Queued(id, rank) = place
             && knows_all
@@ -255,7 +255,7 @@ impl Context {
             own: decides.then(|| limit.taken_by(namespace)),
             namespace,
         };
-        explain(cause, Some(&crowd))
+        explain(cause, &crowd)
     }
 }
 

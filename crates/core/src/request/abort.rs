@@ -100,14 +100,14 @@ impl Request {
         }
         // The message is composed now, because the request has no cause of its own to wait while its attempt is
         // raised. It is written only on a claim that gives up for good.
-        let message: Arc<str> = if let Why::Denied(cause) = &why {
-            let namespace = &self.view.namespace;
-            context.explain(&self.place, namespace, cause).into()
+        let message = if let Why::Denied(cause) = &why {
+            context.explain(&self.place, &self.view.namespace, cause)
         } else if self.is_claim() && to == Attempt::TimedOut {
-            self.explain_timeout(context).into()
+            self.explain_timeout(context)
         } else {
-            "".into()
+            String::new().into()
         };
+        self.claim.ahead = message.ahead;
         let refusal = self
             .sending_mut()
             .and_then(|sending| sending.message.take());
@@ -117,7 +117,7 @@ impl Request {
             from,
             to,
             why,
-            message,
+            message: message.text.into(),
             sending: Sending {
                 message: refusal,
                 ..Sending::new(now)

@@ -18,7 +18,7 @@ use crate::data::{
     PatchOutcome, RequestAction, Span, Terms, Tick,
 };
 use crate::limit::Limit;
-use crate::messages::Cause;
+use crate::messages::{Cause, WaitMessage};
 use crate::queue::{Context, Place, Shape};
 
 /// What this process has seen of a claim, by its own clock.
@@ -44,6 +44,8 @@ pub(super) struct ClaimWatch {
     pub(super) revoke_refused: bool,
     /// How often the API server has refused to revoke it though its holder had not renewed it meanwhile.
     pub(super) revokes_refused: u32,
+    /// The number of requests ahead, as stated by the latest message written to its status.
+    pub(super) ahead: Option<u32>,
     /// When its end was first seen.
     ended_at: Option<Tick>,
     /// Its deletion is under way.
@@ -154,7 +156,7 @@ impl Request {
     pub(crate) fn explain(
         &mut self,
         reason: &'static str,
-        message: &str,
+        message: &WaitMessage,
         context: &Context,
         actions: &mut Actions,
     ) {
@@ -162,10 +164,16 @@ impl Request {
             let action = ClaimAction::Explain {
                 attempt,
                 reason,
-                message: message.into(),
+                message: message.text.as_str().into(),
             };
+            self.claim.ahead = message.ahead;
             self.side_patch(RequestAction::Claim(action), context, actions);
         }
+    }
+
+    /// Returns the queue position that goes with the latest message for the claim's status.
+    pub(crate) fn reported_ahead(&self) -> Option<u32> {
+        self.claim.ahead
     }
 
     /// Granted is being written on the claim. Remembers whether it had waited for long when that was first done.

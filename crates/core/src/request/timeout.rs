@@ -11,7 +11,7 @@ use crate::data::bounds::{
     TRY_PATIENCE,
 };
 use crate::data::{Ask, Attempt, LimitKey, Now, RequestAction, Span, Wants};
-use crate::messages::{Cause, Notice, timed_out};
+use crate::messages::{Cause, Notice, WaitMessage, timed_out};
 use crate::queue::{Context, Waits};
 
 /// Time stamps are cut off to whole seconds.
@@ -101,7 +101,7 @@ impl Request {
         } else if !self.timeout_told {
             self.timeout_told = true;
             actions.push(Action::Tell(Notice::TimedOut(
-                self.explain_timeout(context),
+                self.explain_timeout(context).text,
             )));
         }
     }
@@ -112,16 +112,22 @@ impl Request {
         let message = if cause == Cause::Superseded {
             cause.sentence()
         } else {
-            self.explain_timeout(context)
+            self.explain_timeout(context).text
         };
         (cause, message)
     }
 
-    pub(super) fn explain_timeout(&self, context: &Context) -> String {
+    pub(super) fn explain_timeout(&self, context: &Context) -> WaitMessage {
         let cause = context.why(&self.place).filter(|_| self.is_claim());
         let why = cause.map(|cause| context.explain(&self.place, &self.view.namespace, &cause));
         let gives_up = self.view.attempt == Some(Attempt::TimedOut);
-        timed_out(self.view.kind(), self.waited(context.now), gives_up, why)
+        let ahead = why.as_ref().and_then(|why| why.ahead);
+        let why = why.map(|why| why.text);
+        WaitMessage {
+            text: timed_out(self.view.kind(), self.waited(context.now), gives_up, why),
+            summary: None,
+            ahead,
+        }
     }
 
     /// How long it has waited at least.
