@@ -1,78 +1,79 @@
-//! Why a request waits: one cause at a time, in words for programs and for people.
+//! The cause of a wait, with its machine-readable reason and its message.
 
 use std::sync::Arc;
 
 use super::Reason;
 use crate::data::{LimitKey, LimitKind, Name};
 
-/// What helps a request that is too large. The limit protects something, so it is not raised for one request.
+/// Advice for an oversized request. Raising the limit comes second, because the limit protects a
+/// resource and applies to every request.
 pub(super) const ASK_FOR_FEWER: &str =
-    "ask for fewer, or raise spec.slots, which changes the limit for all";
+    "request fewer, or raise spec.slots, which changes the limit for everyone";
 
-/// Why a request is not granted now.
+/// Why a request cannot be granted now.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Cause {
-    /// It is new, or its previous attempt is still being cleaned up.
+    /// The request is new, or its previous attempt is still being cleaned up.
     Unsettled,
     /// The limit is full.
     NoRoom(LimitKey),
-    /// There is room, but a request ahead has reserved it.
+    /// The limit has free slots, but they are reserved for an earlier request.
     Reserved(LimitKey),
     /// The limit does not exist.
     NotFound(LimitKey),
-    /// It asks for more than the limit has.
+    /// The request is larger than the limit.
     ExceedsLimit(LimitKey),
-    /// It asks for more than one namespace may hold of the limit.
+    /// The request is larger than the limit's share per namespace.
     ExceedsShare(LimitKey),
-    /// It asks for a rate, but slots of the limit do not come back with time.
+    /// The request needs a rate limit, but the limit's slots do not refill.
     NoDecay(LimitKey),
     /// The limit is paused.
     Paused(LimitKey),
-    /// Its namespace holds as many of the limit's slots as it may.
+    /// The namespace already holds its share of the limit.
     NamespaceFull(LimitKey),
     /// The limit does not serve this namespace.
     Forbidden(LimitKey),
-    /// The limit wants proof that each pod has ended, which a whole Job cannot give.
+    /// The limit requires proof that each pod has terminated, which a whole Job cannot provide.
     PodsOnly(LimitKey),
     /// The limit is being deleted.
     Deleting(LimitKey),
-    /// The limit is new: its running holders are being counted.
+    /// The limit is new, and its running holders are being counted.
     NotCounted(LimitKey),
-    /// The limit cannot be used as it stands; its conditions say why.
+    /// The limit is quarantined; see its conditions for the reason.
     Quarantined(LimitKey),
-    /// The limit has as many leases as a status can hold.
+    /// The limit's status cannot store another lease.
     LeasesFull(LimitKey),
-    /// The pod has no label that names the worker, or one that no key can contain.
+    /// The pod's worker label is missing, or its value is not valid in a key.
     WorkerUnknown(LimitKey, Name, Arc<str>),
-    /// The family has as many workers as it may.
+    /// The family has reached its maximum number of workers.
     TooManyWorkers(LimitKey),
     /// The derived limit does not exist yet.
     ChildPending(LimitKey),
-    /// The derived limit could not be created, for this reason; it is tried again.
+    /// Creating the derived limit failed with this message and will be retried.
     ChildRefused(LimitKey, Arc<str>),
     /// Another object has the derived limit's name.
     NameTaken(LimitKey),
-    /// The requests of its namespace, or all of them, take as much memory as they may.
+    /// The memory quota for requests is exhausted, for the namespace or in total.
     TooManyRequests,
-    /// Other gates hold the pod; its slots are taken when ours is the last.
+    /// The pod has other scheduling gates. Slots are granted once only Sluice's gate remains.
     ForeignGate,
-    /// The annotations cannot be read.
+    /// The annotations are invalid.
     BadAnnotation(Arc<str>),
     /// The pod is being deleted.
     RequestDeleting,
-    /// The API server refuses what the controller has to write for the request: the patch that opens its gate, the patch that
-    /// ends its attempt, or its lease.
+    /// The API server rejects a write that the request needs: the patch that opens its gate, the
+    /// patch that ends its attempt, or the status with its lease.
     RevealRefused(Arc<str>),
-    /// Its timeout has passed.
+    /// The request timed out.
     TimedOut,
-    /// A newer request of the same name has taken its place.
+    /// A newer request with the same `only-latest` name replaced this one.
     Superseded,
-    /// The ledger was stuck in a loop over it, and ignores it for a while.
+    /// The ledger detected a reconcile loop and suspended the request temporarily.
     Endless,
 }
 
 impl Cause {
-    /// One CamelCase word.
+    /// Returns the name of the reason, in CamelCase.
     pub const fn reason(&self) -> &'static str {
         self.code().as_str()
     }
@@ -82,19 +83,19 @@ impl Cause {
         self.kind().0
     }
 
-    /// A user or an operator has to do something before the request can be granted.
+    /// Returns whether a user or operator must act before the request can be granted.
     pub const fn needs_attention(&self) -> bool {
         self.kind().1
     }
 
-    /// Its reason, and whether it needs attention.
+    /// Returns the reason and whether the cause needs attention.
     const fn kind(&self) -> (Reason, bool) {
         match self {
             Self::Unsettled => (Reason::Pending, false),
             Self::NoRoom(_) => (Reason::WaitingForSlots, false),
             Self::Reserved(_) => (Reason::SlotsReserved, false),
             Self::NotFound(_) => (Reason::LimitNotFound, true),
-            // Programs know this reason, and it means the same to them.
+            // Clients already handle this reason, and both causes mean the same to them.
             Self::ExceedsLimit(_) | Self::ExceedsShare(_) => (Reason::ExceedsLimit, true),
             Self::NoDecay(_) => (Reason::NoDecay, true),
             Self::Paused(_) => (Reason::LimitPaused, false),
@@ -121,7 +122,7 @@ impl Cause {
         }
     }
 
-    /// The limit or lock that it is about.
+    /// Returns the limit or lock that the cause refers to.
     pub const fn limit(&self) -> Option<&LimitKey> {
         match self {
             Self::NoRoom(limit)
@@ -155,18 +156,18 @@ impl Cause {
         }
     }
 
-    /// One sentence, without the numbers that only the queue knows.
+    /// Returns the message without usage figures, which only the queue can supply.
     pub fn sentence(&self) -> String {
         match self {
             Self::Unsettled => {
-                "just created, or its previous attempt is still being cleaned up".to_owned()
+                "the request is new, or its previous attempt is still being cleaned up".to_owned()
             }
             Self::NoRoom(limit) => match limit.kind {
-                LimitKind::Limit => format!("{limit} has no room"),
+                LimitKind::Limit => format!("{limit} has insufficient capacity"),
                 LimitKind::Lock => format!("{limit} is held"),
             },
             Self::Reserved(limit) => {
-                format!("room in {limit} is reserved for a request that goes before it")
+                format!("capacity in {limit} is reserved for an earlier request")
             }
             Self::NotFound(limit) => match limit.meant_as_slots() {
                 Some(meant) => format!("{limit} does not exist; {meant}"),
@@ -175,67 +176,67 @@ impl Cause {
                 ),
             },
             Self::ExceedsLimit(limit) => {
-                format!("it asks for more slots than {limit} has; {ASK_FOR_FEWER}")
+                format!("requested more slots than {limit} has; {ASK_FOR_FEWER}")
             }
             Self::ExceedsShare(limit) => format!(
-                "it asks for more slots of {limit} than one namespace may hold; ask for fewer, or raise spec.maxSlotsPerNamespace, which changes the share of all"
+                "requested more slots of {limit} than one namespace may hold; request fewer, or raise spec.maxSlotsPerNamespace, which changes the share of every namespace"
             ),
             Self::NoDecay(limit) => format!(
-                "{limit} has no spec.decay, so its slots would never come back; add spec.decay, or use sluice.dev/slots"
+                "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots"
             ),
             Self::Paused(limit) => format!("{limit} is paused"),
             Self::NamespaceFull(limit) => format!(
-                "this namespace may hold no more slots of {limit}; see its spec.maxSlotsPerNamespace"
+                "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"
             ),
             Self::Forbidden(limit) => {
                 format!("{limit} does not serve this namespace; see its spec.allowedNamespaces")
             }
             Self::PodsOnly(limit) => format!(
-                "{limit} releases slots only with proof that each pod has ended (spec.releasePolicy: Confirmed), and a whole Job has no such proof; write the annotation into spec.template.metadata of the Job"
+                "{limit} releases slots only with proof that each pod has terminated (spec.releasePolicy: Confirmed), which a whole Job cannot provide; move the annotation to spec.template.metadata of the Job"
             ),
             Self::Deleting(limit) => format!("{limit} is being deleted"),
             Self::NotCounted(limit) => {
-                format!("{limit} is new; the pods that already run are being counted")
+                format!("{limit} is new; running pods are being counted")
             }
-            Self::Quarantined(limit) => format!("{limit} is quarantined; its conditions say why"),
+            Self::Quarantined(limit) => format!("{limit} is quarantined; see its conditions for the reason"),
             Self::LeasesFull(limit) => {
-                format!("{limit} has as many holders as one object can store; split the limit")
+                format!("{limit} has reached the maximum number of holders that one object can store; split the limit")
             }
             Self::WorkerUnknown(limit, label, why) => {
                 format!("{limit} has separate slots for each worker, but the pod's label {label} {why}")
             }
             Self::TooManyWorkers(limit) => {
-                format!("{limit} has as many workers as its spec.perWorker.maxWorkers allows")
+                format!("{limit} has reached its maximum number of workers (spec.perWorker.maxWorkers)")
             }
             Self::ChildPending(limit) => format!("{limit} is being created"),
             Self::ChildRefused(limit, why) => format!(
-                "{limit} (object {}) could not be created; Sluice will try again: {why}",
+                "failed to create {limit} (object {}); Sluice will retry: {why}",
                 limit.name
             ),
             Self::NameTaken(limit) => format!(
-                "the limit of this worker cannot be created, because another object is called {}; rename or delete that one",
+                "cannot create the limit for this worker: another object is named {}; rename or delete that object",
                 limit.name
             ),
             Self::TooManyRequests => {
-                "this namespace has too many waiting pods and claims, or they name too many limits; this one joins the queue when others have left it"
+                "this namespace has too many waiting pods and claims, or they name too many limits; this request joins the queue when others have left it"
                     .to_owned()
             }
             Self::ForeignGate => {
-                "the pod has other scheduling gates; Sluice takes slots when its own gate is the last one"
+                "the pod has other scheduling gates; Sluice grants slots once its own gate is the only one left"
                     .to_owned()
             }
             Self::BadAnnotation(why) => format!("the request is invalid: {why}"),
-            Self::RequestDeleting => "it is being deleted".to_owned(),
+            Self::RequestDeleting => "the request is being deleted".to_owned(),
             Self::RevealRefused(why) => {
-                format!("the API server refuses to let the controller update it: {why}")
+                format!("the API server rejected the controller's update: {why}")
             }
-            Self::TimedOut => "it waited longer than its timeout".to_owned(),
+            Self::TimedOut => "the request timed out".to_owned(),
             Self::Superseded => {
-                "a newer request of the same name has taken its place (annotation sluice.dev/only-latest; of a claim, spec.onlyLatest)"
+                "superseded by a newer request with the same name (annotation sluice.dev/only-latest, or spec.onlyLatest of a claim)"
                     .to_owned()
             }
             Self::Endless => {
-                "the controller got stuck on this object. This is a bug in Sluice; it tries again every minute"
+                "the controller detected a reconcile loop on this object and retries it every minute. This is a bug in Sluice"
                     .to_owned()
             }
         }

@@ -1,7 +1,7 @@
-//! The fields of a status that are there for people: numbers and conditions.
+//! The informational fields of a limit's status: counts and conditions.
 //!
-//! This only describes the limit as it is about to be written; nothing is decided from it. Messages have no numbers
-//! that change with every grant, so that a condition is not a reason to write.
+//! They describe the status that is about to be written, and no decision depends on them. Messages
+//! omit numbers that change with every grant, so that a condition alone rarely causes a write.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,48 +9,48 @@ use std::sync::Arc;
 
 use crate::data::{Condition, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units};
 
-/// The facts from which the conditions of a limit are made, in addition to its status.
+/// The inputs to a limit's conditions, apart from its status.
 #[derive(Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) generation: i64,
     pub(crate) deleting: bool,
-    /// `None`: it cannot be used.
+    /// The spec, or `None` if it is invalid.
     pub(crate) spec: Option<&'a LimitSpec>,
-    /// Units that are used outside Sluice.
+    /// Units in use outside Sluice.
     pub(crate) outside: Units,
-    /// Units that were used and have not come back.
+    /// Units that were consumed and have not refilled yet.
     pub(crate) used_up: Units,
     pub(crate) quarantine: Option<Quarantine>,
-    /// Why the last write was refused.
+    /// The API server's message for the last rejected write.
     pub(crate) refusal: Option<&'a Arc<str>>,
-    /// Writes refused in a row.
+    /// The number of consecutive rejected writes.
     pub(crate) refusals: u32,
-    /// Running holders are about to be written into the status.
+    /// Whether running holders are about to be adopted into the status.
     pub(crate) is_adopting: bool,
-    /// How many requests wait.
+    /// The number of waiting requests.
     pub(crate) waiting: usize,
-    /// Admission policies that are not in force, separated by commas, where that is known.
+    /// A comma-separated list of missing admission policies, if they have been checked.
     pub(crate) guards_missing: Option<&'a Arc<str>>,
-    /// What the CRDs of the server lack, separated by commas, where that is known.
+    /// A comma-separated list of fields missing from the installed CRDs, if they have been checked.
     pub(crate) crds_lacking: Option<&'a Arc<str>>,
     pub(crate) now: Micros,
 }
 
-/// Conditions by their type.
+/// Conditions, keyed by type.
 pub(crate) type Conditions = BTreeMap<Arc<str>, Condition>;
 
-/// Why a limit grants nothing, however many slots are free.
+/// Why a limit grants nothing, regardless of free slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Quarantine {
-    /// An operator has set it aside: the reason that the operator gave, and the limit that has the annotation.
+    /// Quarantined by an operator: the operator's reason, and the limit that has the annotation.
     SetAside(Arc<str>, LimitKey),
-    /// It cannot be used as it stands; the sentence says why.
+    /// The object is invalid, as the message explains.
     NotUnderstood(Arc<str>),
 }
 
 impl Quarantine {
-    /// One word.
+    /// Returns the reason of the `Quarantined` condition.
     fn reason(&self) -> &'static str {
         match self {
             Self::SetAside(..) => "SetAside",
@@ -58,11 +58,11 @@ impl Quarantine {
         }
     }
 
-    /// One sentence for people: why, and how to leave it.
+    /// Returns a message with the cause of the quarantine and how to end it.
     pub(crate) fn message(&self) -> Cow<'_, str> {
         match self {
             Self::SetAside(said, key) => format!(
-                "quarantined by an operator ({said}). To end this: `sluice quarantine {} --end -n {}`, or remove the annotation sluice.dev/quarantine; running pods are counted first",
+                "quarantined by an operator ({said}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
                 key.short(),
                 key.namespace
             )
@@ -72,14 +72,14 @@ impl Quarantine {
     }
 }
 
-/// Condition types, as the API names them.
+/// Condition types in the API.
 const READY: &str = "Ready";
 pub(crate) const SATURATED: &str = "Saturated";
 const OVER_COMMITTED: &str = "OverCommitted";
 const QUARANTINED: &str = "Quarantined";
 const UNGUARDED: &str = "Unguarded";
 
-/// Fills in the fields of a status that are there for people.
+/// Fills in the informational fields of a status.
 pub(crate) fn describe(facts: &Facts<'_>, next: &mut LimitState) {
     next.observed_generation = facts.generation;
     if let (LimitKind::Limit, Some(spec)) = (facts.kind, facts.spec) {
@@ -108,25 +108,25 @@ fn describe_room(facts: &Facts<'_>, next: &mut LimitState) {
     let (reason, message) = match (counts, full) {
         (true, true) if next.taken.is_some() => (
             "Full",
-            "every slot is used, and comes back with time; further requests wait",
+            "all slots are used and refill over time; further requests wait",
         ),
         (true, true) if facts.outside > 0 => (
             "Full",
-            "every slot is held, or used outside Sluice; further requests wait",
+            "all slots are held or used outside Sluice; further requests wait",
         ),
-        (true, true) => ("Full", "every slot is held; further requests wait"),
+        (true, true) => ("Full", "all slots are held; further requests wait"),
         (true, false) => ("RoomLeft", "some slots are free"),
-        (false, _) => ("NotCounted", "no holders are counted here"),
+        (false, _) => ("NotCounted", "this limit does not count holders"),
     };
     facts.condition(next, SATURATED, full, reason, message);
     let over = counts && next.held() > capacity;
     let (reason, message) = if over {
         (
             "HoldersKept",
-            "more slots are in use than the limit has, because it was lowered or because running pods were found; no pod is evicted, and nothing new is granted until enough holders have ended",
+            "more slots are in use than the limit has, because it was lowered or because running pods were adopted; no pod is evicted, and nothing new is granted until enough holders have finished",
         )
     } else {
-        ("WithinCapacity", "the holders fit")
+        ("WithinCapacity", "usage is within capacity")
     };
     facts.condition(next, OVER_COMMITTED, over, reason, message);
 }
@@ -141,19 +141,19 @@ fn describe_troubles(facts: &Facts<'_>, next: &mut LimitState) {
     describe_guards(facts, next);
 }
 
-/// Whether the API server checks and keeps what it should.
+/// Sets the `Unguarded` condition: whether the admission policies and CRDs are complete.
 fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
     fn named(names: Option<&Arc<str>>) -> Option<&str> {
         names.map(|it| &**it).filter(|it| !it.is_empty())
     }
     let policies = named(facts.guards_missing).map(|missing| {
         format!(
-            "admission policies are not in force: {missing}; pods may run without their slots, and users who may patch pods or claims can change what Sluice has written there"
+            "admission policies are not in force: {missing}; pods may run without their slots, and users with permission to patch pods or claims can change the fields that Sluice manages"
         )
     });
     let crds = named(facts.crds_lacking).map(|lacking| {
         format!(
-            "the CustomResourceDefinitions are older than the controller and lack {lacking}; the API server drops or refuses these fields until you apply the CRDs of this version"
+            "the CustomResourceDefinitions are older than the controller and lack {lacking}; the API server drops or rejects these fields until you apply the CRDs of this version"
         )
     });
     let (unguarded, reason, message) = match (policies, crds) {
@@ -163,7 +163,7 @@ fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
             let both = format!("{policies}. Also, {crds}");
             (true, "PoliciesMissing", both.into())
         }
-        // If policies are not checked, the condition is only corrected where it was written before.
+        // When policies are not checked, only correct a condition that already exists.
         (None, None)
             if facts.guards_missing.is_none() && !next.conditions.contains_key(UNGUARDED) =>
         {
@@ -177,8 +177,8 @@ fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
     facts.condition(next, UNGUARDED, unguarded, reason, &message);
 }
 
-/// The conditions of a status that is not written as a whole: those that it shows, with the reason for the
-/// quarantine.
+/// Returns the current conditions with the quarantine added, for a status that cannot be written as
+/// a whole.
 pub(crate) fn describe_quarantine(
     why: &Quarantine,
     generation: i64,
@@ -209,7 +209,7 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
         return (
             false,
             "Deleting",
-            "it is being deleted; nothing is granted".into(),
+            "the object is being deleted; nothing is granted".into(),
         );
     }
     if spec.family.is_some() {
@@ -219,14 +219,14 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
         Mode::Disabled => (
             true,
             "Disabled",
-            "pods start without waiting, and are not counted".into(),
+            "pods start without waiting and are not counted".into(),
         ),
         _ if !next.fenced => match facts.refusal {
             Some(why) if facts.is_adopting => (false, "TooManyHolders", (&**why).into()),
             _ => (
                 false,
                 "Recounting",
-                "running pods are being counted; nothing is granted until that is done".into(),
+                "running pods are being counted; nothing is granted until the count is complete".into(),
             ),
         },
         Mode::Paused => (
@@ -237,7 +237,7 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
         Mode::Active if next.held() > spec.capacity => (
             true,
             "AboveCapacity",
-            "more slots are in use than the limit has; nothing new is granted until enough holders have ended".into(),
+            "more slots are in use than the limit has; nothing new is granted until enough holders have finished".into(),
         ),
         Mode::Active => (
             true,
@@ -248,7 +248,7 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
 }
 
 impl Facts<'_> {
-    /// Sets a condition, if anything about it has changed.
+    /// Sets a condition if it has changed.
     fn condition(
         &self,
         status: &mut LimitState,
@@ -262,7 +262,7 @@ impl Facts<'_> {
     }
 }
 
-/// Sets a condition (type, status, reason, message), if anything about it has changed.
+/// Sets a condition (type, status, reason, message) if it has changed.
 fn set(
     conditions: &mut Arc<Conditions>,
     generation: i64,
@@ -270,7 +270,7 @@ fn set(
     (kind, holds, reason, message): (&str, bool, &str, &str),
 ) {
     let before = conditions.get(kind);
-    // Most writes change none of them.
+    // Most writes change no condition, so avoid cloning the map.
     let same = before.is_some_and(|before| {
         before.holds == holds
             && *before.reason == *reason

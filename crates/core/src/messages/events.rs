@@ -1,61 +1,63 @@
-//! Texts of events on limits, pods and claims.
+//! Messages of Kubernetes events on limits, pods and claims.
 //!
-//! `notices.rs` decides whether an event is sent. Its text is composed only then.
+//! `ledger/event_recorder.rs` decides whether to emit an event, and formats the message only if it
+//! does.
 
 use super::{Cause, NO_PODS, Quarantine};
 use crate::data::{HolderKind, LimitKey, Token};
 
-/// What an event says.
+/// The content of an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Notice {
-    /// A request waits, for this cause, in this sentence.
+    /// A request is waiting, with its cause and message.
     Waits(Cause, String),
-    /// Not all requests that wait for this limit got an event of their own.
+    /// Some requests waiting for this limit did not get an individual event.
     ManyWait(LimitKey, usize),
-    /// A request that got an event about its wait was granted, after this many seconds.
+    /// A request that had a waiting event was granted after this many seconds.
     Granted(HolderKind, u64),
-    /// The timeout of a request has passed; the sentence says so.
+    /// A request timed out, with this message.
     TimedOut(String),
-    /// A Job fails without a pod, for this cause. Its own condition says only that its deadline has passed.
+    /// A Job fails without running a pod. Its own condition only reports an exceeded deadline, so
+    /// this event supplies the cause.
     GaveUp(Cause, String),
-    /// The API server refuses the patch that raises an attempt, with this message.
+    /// The API server rejected the patch that raises an attempt, with this message.
     AbortRefused(String),
-    /// An edit after the grant changes nothing.
+    /// The request was edited after its grant, which has no effect.
     EditedTooLate,
-    /// A Job that has its slots is suspended.
+    /// A Job that holds slots is suspended.
     Suspended,
-    /// A Job that has its slots has no pod.
+    /// A Job that holds slots has no pods.
     NoPods,
-    /// A Job that gave up cannot be failed, for this reason.
+    /// The API server rejected the patch that marks a Job as failed, with this message.
     FailRefused(String),
-    /// The slots of this holder were freed without proof that it has ended.
+    /// This holder's slots were released without proof of its termination.
     Freed(HolderKind, String),
-    /// The slots of this holder were freed because an operator asked for it.
+    /// This holder's slots were released at an operator's request.
     FreedByOperator(String),
-    /// A running pod shows a token that is too high to be genuine.
+    /// A running pod has an implausibly high token.
     TokenDisbelieved(LimitKey, Token),
     /// A limit was deleted while it had this many holders.
     GoneWhileHeld(usize),
-    /// A restored backup has taken a limit back to an older version.
+    /// A restored backup reverted a limit to an older version.
     BackupRestored,
-    /// A limit grants nothing for a while.
+    /// A limit entered quarantine.
     Quarantined(Quarantine),
-    /// The quarantine of a limit has ended.
+    /// A limit left quarantine.
     QuarantineEnded,
 }
 
 impl Notice {
-    /// It needs attention.
+    /// Returns whether the event's type is `Warning`.
     pub(crate) const fn is_warning(&self) -> bool {
         self.kind().1
     }
 
-    /// One CamelCase word.
+    /// Returns the event's reason, in CamelCase.
     pub(crate) const fn reason(&self) -> &'static str {
         self.kind().0
     }
 
-    /// Its reason, and whether it needs attention.
+    /// Returns the reason and whether the event is a warning.
     const fn kind(&self) -> (&'static str, bool) {
         match self {
             Self::Waits(cause, _) => (cause.reason(), cause.needs_attention()),
@@ -79,62 +81,65 @@ impl Notice {
         }
     }
 
-    /// One or two sentences.
+    /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
             Self::Waits(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) => note,
             Self::ManyWait(key, waiting) => format!(
-                "{waiting} pods and claims wait for {key}; not all of them got an event"
+                "{waiting} pods and claims are waiting for {key}; events for some of them were suppressed"
             ),
             Self::Granted(kind, seconds) => {
                 let told = match kind {
                     HolderKind::Pod => "; the pod can be scheduled",
                     HolderKind::Claim => "",
-                    HolderKind::Job => "; the Job starts",
+                    HolderKind::Job => "; the Job can start",
                 };
                 format!("granted after {seconds} s{told}")
             }
             Self::AbortRefused(message) => format!(
-                "cannot cancel this grant, because the API server refuses to update sluice.dev/attempt: {message}. Its slots stay taken until that succeeds"
+                "failed to cancel this grant: the API server rejected the update of sluice.dev/attempt: {message}. Its slots remain allocated until the update succeeds"
             ),
             Self::EditedTooLate => {
                 "the request was edited after it was granted; the edit has no effect".to_owned()
             }
             Self::Suspended => {
-                "the Job is suspended, and keeps its slots until it has ended: resume it, or delete it to give them back"
+                "the Job is suspended but keeps its slots until it finishes; resume it, or delete it to release them"
                     .to_owned()
             }
             Self::NoPods => format!(
-                "the Job has its slots, and {NO_PODS}. It keeps its slots until it has ended or is deleted"
+                "the Job has its slots, but {NO_PODS}. It keeps its slots until it finishes or is deleted"
             ),
             Self::FailRefused(message) => format!(
-                "the Job has waited as long as it was willing to, and the API server refuses the patch that would fail it: {message}. It stays suspended"
+                "the Job timed out waiting for slots, but the API server rejected the patch to mark it failed: {message}. It remains suspended"
             ),
             Self::Freed(HolderKind::Claim, holder) => format!(
-                "released the slots of {holder}, although their holder did not release them: the lease expired, or the claim was revoked or deleted"
+                "released the slots of {holder} without a release by the holder: the lease expired, or the claim was revoked or deleted"
             ),
             Self::Freed(HolderKind::Pod | HolderKind::Job, holder) => format!(
-                "released the slots of {holder}, although the end of the pod could not be confirmed: no controller ran when it ended, it was deleted by force, or its kubelet did not report the end"
+                "released the slots of {holder} without confirmation that the pod terminated: no controller was running at the time, the pod was force-deleted, or its kubelet did not report the termination"
             ),
             Self::FreedByOperator(holder) => format!(
-                "released the slots of {holder}, because an operator asked for it (annotation sluice.dev/release)"
+                "released the slots of {holder} at an operator's request (annotation sluice.dev/release)"
             ),
             Self::TokenDisbelieved(key, token) => format!(
-                "a running pod has token {} for {key}, which is too high to be genuine; the pod is counted without it",
+                "a running pod has token {} for {key}, which is implausibly high; the pod is counted, but its token is ignored",
                 token.0
             ),
-            Self::GoneWhileHeld(holders) => format!(
-                "deleted while it had {holders} holders. They keep running, and waiting pods keep waiting. If you create it again, the running holders are counted before anything is granted"
-            ),
+            Self::GoneWhileHeld(holders) => {
+                let plural = if holders == 1 { "" } else { "s" };
+                format!(
+                "deleted while it had {holders} holder{plural}. Holders keep running, and waiting pods keep waiting. If you recreate it, the running holders are counted before anything is granted"
+                )
+            }
             Self::BackupRestored => {
-                "the API server shows an older version than before: a backup was restored. Running pods are counted before anything is granted".to_owned()
+                "the API server returned an older version than before, so a backup was restored. Running pods are counted before anything is granted".to_owned()
             }
             Self::Quarantined(why) => {
                 let why = why.message();
                 format!("{why}. Nothing is granted here until then; other limits are not affected")
             }
             Self::QuarantineEnded => {
-                "it grants again as soon as the running pods are counted".to_owned()
+                "quarantine ended; grants resume once running pods are counted".to_owned()
             }
         }
     }

@@ -1,32 +1,33 @@
-//! The status of a request in words. Events, statuses, commands, pages and metrics all use it.
+//! The human-readable status of a request, shared by events, claim statuses, the CLI, the UI and
+//! metrics.
 //!
-//! The ledger composes it (`questions.rs`). A reader that sees less than a controller uses the controller's own text
-//! if [`is_met_by_controllers`] says so. This module decides nothing.
+//! `ledger/queries.rs` builds it. A client has less information than a controller, so it uses the
+//! controller's own message when [`Reason::is_controller_only`] is true.
 
 use std::borrow::Cow;
 
 use super::{Cause, Reason, RequestPhase, WaitMessage};
 use crate::data::LimitKey;
 
-/// The status of a request in words.
+/// The state of a request, with a reason and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Told {
-    /// `Waiting`, `Granting`, `Aborting` or `Held`.
+    /// `Waiting`, `Granting`, `Aborting` or `Held`. See [`phase`](Self::phase).
     pub state: &'static str,
-    /// Why, in one CamelCase word.
+    /// The reason, in CamelCase. See [`reason`](Self::reason()).
     pub reason: Cow<'static, str>,
-    /// Why, in one sentence: the first part of the message, for tables.
+    /// The message without usage figures, for tables.
     pub brief: String,
-    /// Why, with the current numbers.
+    /// The full message, with current usage figures.
     pub message: String,
-    /// A user or an operator has to do something before the request can be granted.
+    /// Whether a user or operator must act before the request can be granted.
     pub needs_attention: bool,
-    /// The limit or lock that it waits for, if it is one.
+    /// The limit or lock that blocks the request, if any.
     pub limit: Option<LimitKey>,
 }
 
 impl Told {
-    /// It waits, for this cause; the message has the numbers.
+    /// Returns the status of a waiting request.
     pub(crate) fn waiting(cause: &Cause, message: WaitMessage) -> Self {
         Self {
             state: RequestPhase::Waiting.as_str(),
@@ -38,12 +39,12 @@ impl Told {
         }
     }
 
-    /// The request is new, and nothing else is known of it yet.
+    /// Returns the status of a new request that has not been evaluated yet.
     pub fn just_come() -> Self {
         Self::waiting(&Cause::Unsettled, Cause::Unsettled.sentence().into())
     }
 
-    /// The controller is working on it, and users have nothing to do.
+    /// Returns the status of a request that is not waiting and needs no user action.
     pub(crate) fn under_way(phase: RequestPhase, message: &str) -> Self {
         let state = phase.as_str();
         Self {
@@ -67,25 +68,27 @@ impl Told {
     }
 }
 
-/// The status of a request that names a limit or lock which the reader may not see, before a controller has said more.
+/// Returns the message for a request whose limit the user does not have permission to read, until a
+/// controller reports a reason.
 pub fn unread(limit: &str) -> String {
-    format!("{limit} may not be read, and no controller has said yet why this waits")
+    format!("permission denied reading {limit}, and the controller has not reported a reason yet")
 }
 
-/// The message for a Job that has its slots and never had a pod. Only the Job controller knows the cause.
-pub const NO_PODS: &str = "Kubernetes has created none of its pods. `kubectl describe job` says why: the ServiceAccount or PriorityClass does not exist, a ResourceQuota is used up, or a policy refuses the pods";
+/// The message for a Job that holds slots but never had a pod. Only the Job controller knows the
+/// cause.
+pub const NO_PODS: &str = "Kubernetes has created none of its pods. Run `kubectl describe job` for the cause: a missing ServiceAccount or PriorityClass, an exhausted ResourceQuota, or a policy that denies the pods";
 
-/// Whether a request with this reason names a limit or lock that does not exist.
+/// Returns whether `reason` is the name of [`Reason::LimitNotFound`].
 pub fn is_missing(reason: &str) -> bool {
     Reason::parse(reason) == Reason::LimitNotFound
 }
 
-/// Whether a request with this reason only lacks room.
+/// Like [`Reason::is_capacity`], for the name of a reason.
 pub fn lacks_room(reason: &str) -> bool {
     Reason::parse(reason).is_capacity()
 }
 
-/// Whether only a controller can know this reason, because nothing in limits and pods shows it.
+/// Like [`Reason::is_controller_only`], for the name of a reason.
 pub fn is_met_by_controllers(reason: &str) -> bool {
     Reason::parse(reason).is_controller_only()
 }

@@ -1,4 +1,7 @@
-//! Why a request waits, in a sentence with the current numbers.
+//! Formats the message of a waiting request, with current usage figures.
+//!
+//! SDKs that predate `status.ahead` parse these messages. They depend on the fragments `N ahead`,
+//! `; create it` and `(spec.timeoutSeconds); `, which the tests below pin.
 
 use super::Cause;
 use super::cause::ASK_FOR_FEWER;
@@ -8,41 +11,43 @@ use crate::data::{
     Units,
 };
 
-/// The text after the number of requests that go first.
+/// The suffix that follows the queue position.
 const AHEAD: &str = " ahead";
-/// Most holders named in one sentence.
+/// The maximum number of holders listed in one message.
 const HOLDERS_NAMED_MAX: usize = 3;
 
-/// Requests that go before another one in the queue of a limit.
+/// The requests ahead of another in a limit's queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Ahead {
     pub(crate) requests: usize,
-    /// How many of them are from namespaces that hold fewer slots, if that decides which request is next.
+    /// How many of them come from namespaces that hold fewer slots, if fair sharing decides the
+    /// order.
     pub(crate) hold_fewer: usize,
 }
 
-/// The facts about the limit for which a request waits.
+/// The state of the limit that blocks a request.
 #[derive(Debug)]
 pub(crate) struct Crowd<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) capacity: Units,
     pub(crate) decay: Option<Decay>,
-    /// Units that were used and have not come back.
+    /// Units that were consumed and have not refilled yet.
     pub(crate) used_up: Units,
-    /// What is used outside Sluice, and the time now.
+    /// External usage, and the current time.
     pub(crate) outside: Option<(Outside, Micros)>,
     pub(crate) status: Option<&'a LimitState>,
-    /// Units that are held or being granted, which the status does not show yet.
+    /// Units that are held or being granted, including those not yet in the status.
     pub(crate) taken: Units,
-    /// Units that the request takes.
+    /// The requested units.
     pub(crate) asked: Units,
-    /// Requests before it in the queue. `None`: it is in no queue, or not all of them are known.
+    /// The requests ahead, or `None` if the request is not queued or the queue is only partly
+    /// known.
     pub(crate) ahead: Option<Ahead>,
-    /// The request for which room is reserved, in words.
+    /// A description of the request for which capacity is reserved.
     pub(crate) reserver: Option<String>,
-    /// Units that its namespace holds, if that decides which request is next.
+    /// Units held by the request's namespace, if fair sharing decides the order.
     pub(crate) own: Option<Units>,
-    /// Holders are named only to requests of their own namespace.
+    /// The request's namespace. Holders in other namespaces are never named.
     pub(crate) namespace: &'a Name,
 }
 
@@ -67,7 +72,7 @@ impl From<String> for WaitMessage {
     }
 }
 
-/// Why a request waits. For a limit that is full or reserved for others, this includes the numbers.
+/// Explains a wait for a limit that is full or reserved, including usage and queue position.
 pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
     let (summary, usage) = numbers(cause, crowd);
     let mut text = format!("{summary}{usage}");
@@ -90,7 +95,7 @@ pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
         text.push_str(&format!("{separator}{requests}{more}{AHEAD}"));
         if hold_fewer > 0 {
             text.push_str(&format!(
-                ", {hold_fewer} of them from namespaces that hold fewer"
+                ", {hold_fewer} of them from namespaces that hold fewer slots"
             ));
         }
     }
@@ -110,43 +115,46 @@ pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
     }
 }
 
-/// A request asks for more slots than a limit has.
+/// Returns the message for a request that is larger than the limit.
 pub(crate) fn too_large(limit: &LimitKey, asked: Units, capacity: Units) -> String {
     let plural = if asked == 1 { "" } else { "s" };
-    format!("it asks for {asked} slot{plural} of {limit}, which has {capacity}; {ASK_FOR_FEWER}")
+    format!("requested {asked} slot{plural} of {limit}, which has {capacity}; {ASK_FOR_FEWER}")
 }
 
-/// There is a lock of the name that was asked for as a limit, or the other way round.
+/// Returns the hint for a lock that was requested as a limit, or vice versa.
 pub(crate) fn other_kind(there: &LimitKey) -> String {
     let (asked, right) = match there.kind {
         LimitKind::Limit => ("locks", "slots"),
         LimitKind::Lock => ("slots", "locks"),
     };
     let kind = there.kind.word();
-    format!("there is a {kind} of that name: ask for it under {right}, not under {asked}")
+    format!("a {kind} with that name exists: request it under {right}, not under {asked}")
 }
 
-/// Another limit or lock has nearly the name that was asked for.
+/// Returns the hint for a name that closely resembles an existing limit or lock.
 pub(crate) fn misspelt(there: &LimitKey) -> String {
-    format!("{} does: correct the name if that is meant", there.text())
+    format!("did you mean {}?", there.text())
 }
 
-/// Another namespace has a limit or lock of this name, which the request may use. A second one would have a count of its own.
+/// Returns the hint for a limit or lock of the same name in another namespace that the request may
+/// use. Creating a second one would count its holders separately.
 pub(crate) fn in_namespace(there: &LimitKey) -> String {
     let (namespace, name) = (&there.namespace, there.text());
-    format!("{there} does, and serves this namespace: write {namespace}/{name} to use it")
+    format!("{there} exists and serves this namespace: write {namespace}/{name} to use it")
 }
 
-/// Reads back how many requests go first from a sentence of this module. `None`: it does not say that.
+/// Parses the queue position from a controller's message, or returns `None` if it has none.
+///
+/// This is only a fallback for controllers that do not write `status.ahead`.
 pub fn ahead_in(message: &str) -> Option<u32> {
     let parts = message.split(['.', ',', ';']);
     let mut numbers = parts.filter_map(|part| part.strip_suffix(AHEAD));
     numbers.find_map(|number| number.split_whitespace().next()?.parse().ok())
 }
 
-/// How much of the limit is taken.
+/// Returns the summary of the message and the usage figures that follow it.
 fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
-    // Grants that are under way count, or a limit with free slots in its status would have no room.
+    // Include grants in progress. Otherwise the message would report free slots for a full limit.
     let held = crowd.status.map_or(0, LimitState::units).max(crowd.taken);
     let lacks = if let Cause::NoRoom(limit) = cause {
         Some(limit)
@@ -165,7 +173,9 @@ fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
             let used = held.saturating_add(outside.map_or(0, |(outside, _)| outside.units));
             let said = match lacks {
                 Some(limit) if used >= crowd.capacity => format!("{limit} is full"),
-                Some(limit) => format!("{limit} has no room for {} more", crowd.asked),
+                Some(limit) => {
+                    format!("{limit} has insufficient capacity for {} more", crowd.asked)
+                }
                 None => reserved(cause, crowd),
             };
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
@@ -178,11 +188,14 @@ fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
         }
         (LimitKind::Limit, Some(decay), lacks) => {
             let (said, separator) = match lacks {
-                Some(limit) => (format!("{limit} has no room for {} more", crowd.asked), ':'),
+                Some(limit) => (
+                    format!("{limit} has insufficient capacity for {} more", crowd.asked),
+                    ':',
+                ),
                 None => (reserved(cause, crowd), ';'),
             };
             let usage = format!(
-                "{separator} {} of {} used, {} come back {}",
+                "{separator} {} of {} used, refilling {} {}",
                 held.saturating_add(crowd.used_up),
                 crowd.capacity,
                 decay.slots,
@@ -193,17 +206,17 @@ fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
     }
 }
 
-/// The sentence about a cause. For a reservation, it says for whom that is.
+/// Returns the message for a cause, naming the beneficiary of a reservation.
 fn reserved(cause: &Cause, crowd: &Crowd<'_>) -> String {
     match (cause, &crowd.reserver) {
         (Cause::Reserved(limit), Some(reserver)) => {
-            format!("room in {limit} is reserved for {reserver}")
+            format!("capacity in {limit} is reserved for {reserver}")
         }
         (_, _) => cause.sentence(),
     }
 }
 
-/// The timeout of a request has passed. For a claim, `why` says what it waits for.
+/// Returns the message for a request that timed out. For a claim, `why` is the cause of the wait.
 pub(crate) fn timed_out(
     kind: HolderKind,
     waited: Span,
@@ -214,7 +227,7 @@ pub(crate) fn timed_out(
     match kind {
         HolderKind::Claim => {
             let why = why.map_or_else(String::new, |why| format!("; {why}"));
-            format!("nothing was granted within {waited} s (spec.timeoutSeconds){why}")
+            format!("not granted within {waited} s (spec.timeoutSeconds){why}")
         }
         HolderKind::Pod | HolderKind::Job => {
             let word = if kind == HolderKind::Job {
@@ -228,12 +241,12 @@ pub(crate) fn timed_out(
     }
 }
 
-/// A period in words.
+/// Formats a refill period.
 fn every(period: Span) -> String {
     match period.0 / 1000 {
-        0 | 1 => "each second".to_owned(),
-        60 => "each minute".to_owned(),
-        3600 => "each hour".to_owned(),
+        0 | 1 => "per second".to_owned(),
+        60 => "per minute".to_owned(),
+        3600 => "per hour".to_owned(),
         seconds => format!("every {seconds} s"),
     }
 }
@@ -261,7 +274,7 @@ fn holders_in(status: &LimitState, namespace: &Name) -> Vec<String> {
     names
 }
 
-/// Its name as `sluice why` takes it: a name alone is that of a pod or claim.
+/// Returns the holder's name as `sluice why` accepts it: a bare name is a pod or claim.
 fn named_as_asked_for(lease: &Lease) -> String {
     match lease.kind {
         HolderKind::Job => format!("job/{}", lease.name),
