@@ -11,7 +11,7 @@ from __future__ import annotations
 import importlib
 import sys
 
-from . import _end as _end
+from . import _shutdown as _shutdown
 from ._client import (
     Client,
     Worker,
@@ -45,12 +45,12 @@ from ._errors import (
 )
 from ._limits import Grant, Limit, Rate
 from ._lock import Lock
-from ._manager import Locks
+from ._lock_manager import Locks
 from ._sluice import Request, Slots, __version__, concurrency
 
 if "gevent.monkey" in sys.modules:
     # Not when it is first needed: under gevent, threads can hang that import a module at the same time.
-    importlib.import_module("._green", __name__)
+    importlib.import_module("._gevent", __name__)
 
 __all__ = [
     "AcquireError",

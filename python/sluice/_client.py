@@ -12,7 +12,7 @@ from . import _embedded, _sluice
 from ._aio import settled
 from ._limits import Limit, Spec, in_a_minute, spec
 from ._lock import Lock
-from ._manager import Locks, forget_locks
+from ._lock_manager import Locks, forget_locks
 from ._options import Holding, Names, Options, Taking, Time, for_rate
 from ._pools import World
 from ._sluice import Request, Slots, _warn

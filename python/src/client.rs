@@ -82,7 +82,7 @@ impl Client {
             let built = self.options.builder(py)?.store(store).build();
             return built.map_err(|error| not_connected(py, &error));
         }
-        let end = py.import("sluice._end")?;
+        let end = py.import("sluice._shutdown")?;
         end.call_method1("connected", (self._is_default(),))?;
         let connected = wait(py, Box::pin(self.options.of_cluster(py)?.connect()))?;
         connected.map_err(|error| not_connected(py, &error))

@@ -17,7 +17,7 @@ use crate::errors::exception;
 use crate::pending::LoopWaker;
 use crate::process::Own;
 
-/// Where the greenlets of this thread wait: `sluice._green.Hall`. `None` if the program does not use gevent.
+/// Where the greenlets of this thread wait: `sluice._gevent.Hall`. `None` if the program does not use gevent.
 pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
     let modules = MODULES.import(py, "sys", "modules")?;
@@ -25,7 +25,7 @@ pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     if !modules.contains(intern!(py, "gevent.monkey"))? {
         return Ok(None);
     }
-    let hall = py.import("sluice._green")?.call_method0("hall")?;
+    let hall = py.import("sluice._gevent")?.call_method0("hall")?;
     Ok((!hall.is_none()).then_some(hall))
 }
 

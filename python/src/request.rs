@@ -32,7 +32,7 @@ pub(crate) struct Request {
     given: Option<Py<PyDict>>,
 }
 
-/// Something that a request waits for and its caller holds, for `sluice._nested`.
+/// Something that a request waits for and its caller holds, for `sluice._deadlock`.
 #[derive(IntoPyObject)]
 struct Overlap {
     is_lock: bool,
@@ -108,7 +108,7 @@ impl Request {
             Poll::Pending => {
                 let own = this.of_caller(py, by_this_thread(py)?);
                 if !own.is_empty() {
-                    let nested = py.import("sluice._nested")?;
+                    let nested = py.import("sluice._deadlock")?;
                     nested.call_method1("tell", (slf, own))?;
                 }
                 wait(py, acquiring)?
@@ -156,7 +156,7 @@ impl Request {
             return match own.is_empty() {
                 true => settled(py, pending),
                 false => py
-                    .import("sluice._nested")?
+                    .import("sluice._deadlock")?
                     .call_method1("awarn_and_wait", (slf, own, pending)),
             };
         };

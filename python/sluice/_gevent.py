@@ -15,8 +15,8 @@ from gevent import monkey
 from gevent.event import Event
 
 # Else these are imported when they are first needed, perhaps by several threads at once.
+from . import _deadlock as _deadlock
 from . import _log as _log
-from . import _nested as _nested
 from ._sluice import LoopWaker
 
 
