@@ -1,6 +1,8 @@
-//! `sluice acquire`: slots and locks for a script that goes on after this command. A keeper process, in a session of
-//! its own, acquires and renews them until `sluice release --claim`, or until the script's process (`--parent`) and its
-//! programs have exited.
+//! `sluice acquire`: holds slots and locks on behalf of a script.
+//!
+//! The command spawns a keeper process in a new session, which acquires the slots and renews them
+//! after this command has exited. The keeper runs until `sluice release --claim`, or until the
+//! script (`--parent`) and the programs it started have exited.
 
 mod keeper;
 mod line;
@@ -45,36 +47,43 @@ Examples:
   ./deploy.sh --fence \"$SLUICE_LOCK_TOKENS\"
   sluice release --claim \"$SLUICE_CLAIM\"
 
-`|| exit` ends the script when nothing is held. It needs a line of its own: after `eval \"$(sluice acquire ...)\"` or
-`export claim=$(sluice acquire ...)` a shell goes on although acquiring has failed.
+`|| exit` stops the script if the slots were not acquired. Keep the assignment on a separate line:
+with `eval \"$(sluice acquire ...)\"` or `export claim=$(sluice acquire ...)`, the shell continues
+even if the command fails.
 
-A background process renews the slots until `sluice release`, which frees them immediately, whatever is still running.
+A background process renews the slots until you run `sluice release`, which frees them immediately,
+even if programs are still running.
 
-If PID exits or is killed without a release, the slots stay held until the programs that it started after `sluice acquire`
-have exited too (Linux only). Programs in their own session (`setsid`) do not count. A program that started in the last half
-second of PID can be missed, or count for only one lease; `--export` prevents that. You need no EXIT trap. A trap that releases
-also runs when the script is killed while its program is still running, so call `wait` in it before `sluice release`.
+If PID exits or is killed without releasing, the slots stay held until the programs it started after
+`sluice acquire` have also exited (Linux only). Programs in a separate session (`setsid`) do not
+count. A program started in the last half second before PID exits may be missed, or count for only
+one lease; use --export to prevent this. An EXIT trap is not needed. If you use one, call `wait`
+before `sluice release`, because the trap also runs when the script is killed while a program is
+still running.
 
-If the slots are lost, or the background process is killed, PID and its programs are sent a TERM. In an interactive shell, and
-on macOS, only programs that were started after `sluice acquire` get it; on macOS, their parent must still be running. The first
-process of a container gets it only if it has a trap for it. Programs that ignore TERM, or have their own session, continue
-without the slots; `sluice run` stops these too. Programs of another user (`sudo`) cannot be stopped.
+If the slots are lost or the background process is killed, PID and its programs receive SIGTERM. In
+an interactive shell and on macOS, only programs started after `sluice acquire` receive it; on
+macOS, their parent must still be running. PID 1 of a container receives it only if it traps the
+signal. Programs that ignore SIGTERM or run in a separate session keep running without the slots;
+use `sluice run` to stop those too. Programs running as another user (`sudo`) cannot be stopped.
 
-Scripts that your script starts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` in them releases nothing.
-To let such a script release the claim, pass it the name as an argument, or use `sluice release claim/NAME` in it.
+Child scripts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` has no effect in
+them. To release the claim from a child script, pass the name to it as an argument, or use
+`sluice release claim/NAME`.
 
 {}", exit::HELP_WITHOUT_COMMAND))]
 pub(super) struct Arguments {
     #[command(flatten)]
     asked: RequestArgs,
-    /// Process that holds the slots. They are released when it and its programs have exited. In a shell, use $$.
+    /// Process that holds the slots; in a shell, use $$. The slots are released once it and its
+    /// programs have exited.
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
     parent: i32,
-    /// What to do to that process, and to what it has started, when the slots are lost.
+    /// Action to take on that process and its descendants if the slots are lost.
     #[arg(long, value_enum, default_value_t)]
     on_loss: OnLoss,
-    /// Prints lines for a shell to evaluate: SLUICE_CLAIM, SLUICE_TOKENS, SLUICE_LOCK_TOKENS. When it fails, a line that
-    /// fails with its exit code.
+    /// Print shell commands that export SLUICE_CLAIM, SLUICE_TOKENS and SLUICE_LOCK_TOKENS. On
+    /// failure, print a command that fails with the same exit code.
     #[arg(long, conflicts_with = "format")]
     export: bool,
     #[command(flatten)]
@@ -83,29 +92,29 @@ pub(super) struct Arguments {
     how: How,
 }
 
-/// What to do to a process that has lost its slots.
+/// The action to take on a process that has lost its slots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 enum OnLoss {
-    /// Send it a TERM.
+    /// Send SIGTERM.
     #[default]
     Term,
-    /// Do nothing. It can check with `sluice why claim/NAME`.
+    /// Do nothing. The process can check its status with `sluice why claim/NAME`.
     Nothing,
 }
 
-/// What is held.
+/// The result of a successful acquisition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Acquired {
     /// Name of the claim.
     claim: String,
-    /// Its namespace.
+    /// Namespace of the claim.
     namespace: String,
-    /// Fencing tokens of limits, as in `db=1795255800000042`.
+    /// Fencing tokens of limits, such as `db=1795255800000042`.
     tokens: String,
     /// Fencing tokens of locks.
     lock_tokens: String,
-    /// Process that renews.
+    /// ID of the background process that renews the claim.
     keeper: u32,
 }
 
@@ -118,16 +127,17 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     done
 }
 
-/// A shell command that fails with this exit code. A script with `set -e` stops when it evaluates this command.
+/// Returns a shell command that fails with `code`, so that a script under `set -e` stops when it
+/// evaluates the output.
 fn failing(code: u8) -> String {
     format!("(exit {code})\n")
 }
 
-/// The arguments of this process are wrong. With `--export` a shell evaluates the output, so print a command that
-/// fails.
+/// Handles an argument parsing error. With `--export` the output is evaluated by a shell, so this
+/// prints a command that fails.
 pub(super) fn cannot_begin() {
     if std::env::args_os().any(|it| it == "--export") {
-        // Without standard output there is no shell to tell.
+        // If stdout is closed, no shell is reading it.
         let _ = output::print(&failing(exit::USAGE));
     }
 }
@@ -136,13 +146,13 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
     warn_of(&arguments);
     arguments.asked.ask("")?;
     let why = match Parent::of(arguments.parent) {
-        None => Some("there is no such process"),
-        Some(parent) if parent.is_machine() => Some("the first process of a machine holds nothing"),
+        None => Some("no such process"),
+        Some(parent) if parent.is_machine() => Some("the host's init process cannot hold slots"),
         Some(_) => None,
     };
     if let Some(why) = why {
         return Err(CliError::Usage(format!(
-            "--parent {}: {why}; in a shell write --parent $$",
+            "--parent {}: {why}; in a shell, use --parent $$",
             arguments.parent
         )));
     }
@@ -161,12 +171,12 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
     Ok(0)
 }
 
-/// Says that a process of another user cannot be stopped if the slots are lost.
+/// Warns if the parent runs as another user and so cannot be stopped when the slots are lost.
 fn warn_of(arguments: &Arguments) {
     let parent = Parent::of(arguments.parent).filter(Parent::is_beyond_reach);
     if parent.is_some() && arguments.on_loss == OnLoss::Term && !arguments.how.quiet {
         output::tell(format_args!(
-            "{} runs as another user, and cannot be stopped by Sluice: if the slots are lost, it goes on while others hold them",
+            "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them",
             Process::told(arguments.parent)
         ));
     }
@@ -188,24 +198,24 @@ fn show(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliErr
     output.one(acquired, String::new)
 }
 
-/// The keeper process, as `sluice acquire` sees it.
+/// A handle to the keeper process.
 struct HelperProcess {
     child: Child,
     lines: tokio::sync::mpsc::Receiver<Line>,
 }
 
-/// Most messages of the keeper that are buffered.
+/// Capacity of the channel for keeper messages.
 const LINES_MAX: usize = 16;
 
 impl HelperProcess {
-    /// Starts a keeper with the arguments of this process.
+    /// Spawns a keeper with the same arguments as this process.
     fn start() -> Result<Self, CliError> {
         let failed = |source: std::io::Error| {
-            let why = format!("the background process cannot be started: {source}");
+            let why = format!("failed to start the background process: {source}");
             ended(exit::FAILED, why)
         };
         let mut command: Command = itself();
-        // The first two are the binary and `acquire`.
+        // Skip the program name and `acquire`.
         let arguments = std::env::args_os().skip(2);
         let mut child = command
             .arg(NAME)
@@ -213,18 +223,19 @@ impl HelperProcess {
             .env(owner::VARIABLE, owner::caller())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // The keeper outlives this command. A reader of our standard error would wait until the keeper ends.
+            // The keeper outlives this command. If it inherited stderr, a reader would not see EOF
+            // until the keeper exits.
             .stderr(Stdio::null())
             .spawn()
             .map_err(failed)?;
         let output = child.stdout.take();
-        let output = output.ok_or_else(|| failed(std::io::Error::other("it has no output")))?;
+        let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
         let (tell, lines) = tokio::sync::mpsc::channel(LINES_MAX);
         std::thread::spawn(move || messages(output).try_for_each(|it| tell.blocking_send(it)));
         Ok(Self { child, lines })
     }
 
-    /// Waits for the grant, and prints why the request still waits.
+    /// Waits for the grant, printing why the request is still waiting.
     async fn granted(&mut self, signals: &mut Signals, quiet: bool) -> Result<Acquired, CliError> {
         loop {
             let line = tokio::select! {
@@ -238,27 +249,27 @@ impl HelperProcess {
                 Some(Line::Granted(acquired)) => return Ok(acquired),
                 Some(Line::Failed { code, message }) => return Err(ended(code, message)),
                 None => {
-                    let why = "the background process has ended unexpectedly; nothing is held";
+                    let why = "the background process exited unexpectedly; no slots are held";
                     return Err(ended(exit::FAILED, why));
                 }
             }
         }
     }
 
-    /// Tells the keeper to keep the slots after this process has ended.
+    /// Instructs the keeper to keep holding the slots after this process exits.
     fn go_on(mut self) -> Result<(), CliError> {
         let input = self.child.stdin.as_mut();
         let told = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
         match told {
             Some(Ok(())) => Ok(()),
             _ => {
-                let why = "the background process has ended; its slots are released";
+                let why = "the background process exited; its slots are released";
                 Err(ended(exit::FAILED, why))
             }
         }
     }
 
-    /// Tells the keeper to release its slots, and waits until it has ended.
+    /// Instructs the keeper to release its slots, and waits for it to exit.
     async fn dismiss(mut self) {
         drop(self.child.stdin.take());
         let ended = tokio::task::spawn_blocking(move || self.child.wait());
@@ -267,7 +278,7 @@ impl HelperProcess {
     }
 }
 
-/// Describes the script to people who look at the claim: its process ID and its name.
+/// Returns the default holder description: the host and the script's process ID and name.
 fn purpose(parent: i32) -> String {
     ask::purpose(&Process::told(parent))
 }

@@ -1,9 +1,12 @@
-//! What shells and `kubectl sluice` complete. kubectl runs a program called `kubectl_complete-sluice` with the words after
-//! `sluice`, and the scripts of `sluice completion` run `sluice __complete` with the same words. The last word is incomplete, and
-//! may be empty. The answer has a line for each candidate, and ends with `:4`, which means that no files are to be offered.
+//! Dynamic completion candidates for shells and `kubectl sluice`.
 //!
-//! Subcommands and flags come from clap's description of the command, names of limits and locks from the cluster. Never prints
-//! an error, because it would stand in the user's command line. Tested below.
+//! kubectl runs `kubectl_complete-sluice` with the words after `sluice`; the scripts from
+//! `sluice completion` run `sluice __complete` with the same words. The last word is the one being
+//! completed, and may be empty. The output has one line per candidate, followed by the directive
+//! `:4`, which disables file completion.
+//!
+//! Subcommands and flags come from the clap definition, and limit and lock names from the cluster.
+//! Errors are never printed, because they would garble the user's command line.
 
 use std::time::Duration;
 
@@ -16,26 +19,26 @@ use crate::cli::look::{Scope, limits};
 use crate::cli::objects::list_all;
 use crate::cli::output;
 
-/// The name under which kubectl runs this binary.
+/// The name under which kubectl invokes this binary for completion.
 pub(super) const NAME: &str = "kubectl_complete-sluice";
-/// The first argument with which a shell runs it.
+/// The first argument that the shell scripts pass.
 pub(super) const WORD: &str = "__complete";
-/// Longest time that a key press may take.
+/// Timeout for reading candidates from the cluster.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Tells kubectl to offer no files.
+/// The directive that disables file completion in kubectl.
 const NO_FILES: &str = ":4";
 
-/// What the incomplete word is.
+/// The kind of word being completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Wanted<'a> {
     Subcommand,
     Flag,
-    /// The value of a flag, or an argument without one.
+    /// A flag value or a positional argument.
     Value(&'a Arg),
     Nothing,
 }
 
-/// The server of the words that are already there.
+/// The connection and namespace flags typed so far.
 #[derive(Debug, Parser)]
 #[command(ignore_errors = true, disable_help_flag = true)]
 struct Typed {
@@ -43,7 +46,7 @@ struct Typed {
     scope: Scope,
 }
 
-/// Prints the candidates for the last of these words.
+/// Prints the candidates for the last of `words`.
 pub(super) fn run(mut command: Command, words: &[String]) -> Result<(), CliError> {
     command.build();
     let (last, typed) = words
@@ -59,7 +62,7 @@ pub(super) fn run(mut command: Command, words: &[String]) -> Result<(), CliError
     output::print(&(found.join("\n") + "\n"))
 }
 
-/// The subcommand that was typed, and what comes next.
+/// Returns the subcommand typed so far and the kind of word expected next.
 fn wanted<'a>(command: &'a Command, typed: &[String], last: &str) -> (&'a Command, Wanted<'a>) {
     let (mut command, mut flag, mut places) = (command, None, 0_usize);
     for word in typed {
@@ -98,7 +101,7 @@ fn is_called(arg: &Arg, word: &str) -> bool {
     }
 }
 
-/// The candidates that clap knows.
+/// Returns the candidates from the clap definition.
 fn offered(command: &Command, wanted: Wanted<'_>) -> Vec<String> {
     match wanted {
         Wanted::Nothing => Vec::new(),
@@ -123,7 +126,7 @@ fn offered(command: &Command, wanted: Wanted<'_>) -> Vec<String> {
     }
 }
 
-/// The candidates that only the kubeconfig or the cluster knows. None if they cannot be read in time.
+/// Returns candidates from the kubeconfig or the cluster. Empty if they cannot be read in time.
 fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
     if arg.get_id() == "context" {
         let contexts = Kubeconfig::read().map(|it| it.contexts).unwrap_or_default();
@@ -148,7 +151,8 @@ fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
     read.unwrap_or_default()
 }
 
-/// The flags that name the server and the namespace. A parser for them alone would stop at the first other word.
+/// Extracts the connection and namespace flags. Their parser would stop at the first unrelated
+/// word.
 fn about_server(typed: &[String]) -> Vec<&str> {
     let known = Typed::command();
     let mut kept = vec!["sluice"];
@@ -164,7 +168,7 @@ fn about_server(typed: &[String]) -> Vec<&str> {
     kept
 }
 
-/// All namespaces, or the limits and locks of the current one.
+/// Lists all namespaces, or the limits and locks in the current one.
 async fn listed(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliError> {
     let server = scope.open().await?;
     if is_namespace {
@@ -184,7 +188,8 @@ mod tests {
     use super::*;
     use crate::cli::Arguments;
 
-    /// What is offered after this line, or the argument whose names the cluster knows.
+    /// Returns the candidates for `line`, or `<id>` for an argument that is completed from the
+    /// cluster.
     fn after(line: &str) -> Vec<String> {
         let mut command = Arguments::command();
         command.build();
@@ -211,7 +216,7 @@ mod tests {
     #[test]
     fn each_word_is_completed_with_what_can_stand_there() {
         let commands = after("");
-        assert!(commands.iter().any(|it| it.starts_with("limits\tLists")));
+        assert!(commands.iter().any(|it| it.starts_with("limits\tList ")));
         assert!(!commands.iter().any(|it| it.starts_with("guardian")));
         assert!(after("limits --").contains(&"--all-namespaces".to_owned()));
         for (line, offered) in [

@@ -1,5 +1,7 @@
-//! `sluice completion`: what a shell needs to complete the command. In bash, zsh and fish, names of limits, locks, namespaces
-//! and contexts are completed too: their scripts ask [`crate::cli::complete`], as kubectl does.
+//! `sluice completion`: generates shell completion scripts.
+//!
+//! The bash, zsh and fish scripts also complete limit, lock, namespace and context names by calling
+//! into [`candidates`], as kubectl does.
 
 use clap::Command;
 use clap_complete::Shell;
@@ -19,11 +21,11 @@ Examples:
   sluice completion zsh > \"${fpath[1]}/_sluice\"
   sluice completion fish > ~/.config/fish/completions/sluice.fish")]
 pub(super) struct Arguments {
-    /// The shell.
+    /// Shell to generate the script for.
     shell: Shell,
 }
 
-/// `command` is the description of the whole command.
+/// Prints the completion script. `command` is the top-level clap definition.
 pub(super) fn run(arguments: &Arguments, mut command: Command) -> Result<(), CliError> {
     match arguments.shell {
         Shell::Bash => output::print(BASH),

@@ -1,4 +1,4 @@
-//! `sluice controller`: its flags, its logs and its start.
+//! `sluice controller`: flags, logging setup and startup.
 
 mod log;
 mod webhook;
@@ -18,68 +18,71 @@ use crate::election::Timing;
 use crate::ledger::{ClaimOptions, Span};
 use crate::webhook::Webhook;
 
-/// Longest time to establish a connection, TLS included. It is short because an attempt that begins just before the API
-/// server is back must fail soon. It is more than three seconds so that slow servers can be reached.
+/// Connection timeout, including the TLS handshake. Short, so that an attempt made just before the
+/// API server recovers fails quickly, but over three seconds so that slow servers stay reachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Longest time without data on a connection. A healthy watch is never quiet for so long.
+/// Maximum idle time on a connection. A healthy watch is never silent for this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(70);
-/// The admission policies of a release that is called `sluice`.
+/// The admission policies of a Helm release named `sluice`.
 const POLICIES: &str = "sluice-gate,sluice-attempt,sluice-claim-user,sluice-request,sluice-template,sluice-guard,\
     sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,\
     sluice-job-gate,sluice-job-attempt,sluice-job-request,sluice-job-guard,sluice-job-cage";
 
 /// Arguments of `sluice controller`.
 #[derive(Debug, clap::Args)]
-// The last value of a flag counts: the chart's own arguments come first, then those of its value extraArgs.
+// The last occurrence of a flag wins, so the chart's `extraArgs` override its own arguments.
 #[command(
     args_override_self = true,
     after_help = "\
 Environment:
-  SLUICE_LOG    what is logged: off, error, warn, info (the default), debug or trace, or levels by
-                module as in info,sluice=debug
+  SLUICE_LOG    Log level: off, error, warn, info (default), debug or trace, or per-module levels
+                such as info,sluice=debug
 
 Examples:
-  sluice controller --metrics-addr [::]:9090 --health-addr [::]:8080     as the chart runs it
-  sluice controller --namespaces team --leader-elect=false               on a laptop, for one namespace"
+  sluice controller --metrics-addr [::]:9090 --health-addr [::]:8080    # as the chart runs it
+  sluice controller --namespaces team --leader-elect=false              # locally, for one namespace"
 )]
 pub(super) struct Arguments {
-    /// Namespaces to serve, separated by commas. By default all.
+    /// Comma-separated namespaces to serve. Defaults to all.
     #[arg(long, value_delimiter = ',')]
     namespaces: Vec<Namespace>,
-    /// Address for metrics, such as [::]:9090 for every address, IPv4 and IPv6. By default they are not served.
+    /// Listen address for metrics, such as [::]:9090 for all IPv4 and IPv6 addresses. Disabled by
+    /// default.
     #[arg(long)]
     metrics_addr: Option<SocketAddr>,
-    /// Address for /healthz and /readyz, such as [::]:8080. By default they are not served.
+    /// Listen address for /healthz and /readyz, such as [::]:8080. Disabled by default.
     #[arg(long)]
     health_addr: Option<SocketAddr>,
-    /// Format of the logs.
+    /// Log format.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     log_format: LogFormat,
-    /// Highest priority that a pod may set with sluice.dev/priority. By default the annotation can only lower the pod's
-    /// priority.
+    /// Highest priority that a pod may set with sluice.dev/priority. By default, the annotation can
+    /// only lower a pod's priority.
     #[arg(long, allow_negative_numbers = true)]
     max_priority: Option<i32>,
     /// Whether to create events on pods and limits.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     events: bool,
-    /// Seconds until claims are deleted that were denied, timed out or revoked.
+    /// Seconds to retain denied, timed-out and revoked claims before deleting them.
     #[arg(long, default_value_t = 300)]
     ended_claims_seconds: u32,
-    /// Seconds until released claims are deleted. Until then their phase is Released. 0 deletes them at once.
+    /// Seconds to retain claims in phase Released before deleting them. 0 deletes them immediately.
     #[arg(long, default_value_t = 0)]
     released_claims_seconds: u32,
-    /// Whether programs may keep a slot for their next acquisition. They give it back when another request waits.
+    /// Whether clients may retain a slot for their next acquisition. They release it when another
+    /// request is waiting.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     reuse_claims: bool,
-    /// Waiting pods and claims of one namespace that the controller keeps in memory. One that names several limits counts as
-    /// several. Further ones wait until others have gone, and get an event.
+    /// Maximum number of waiting pods and claims per namespace to keep in memory. A request counts
+    /// once for each limit it names. Requests beyond this number get an event and wait for others
+    /// to leave the queue.
     #[arg(long, default_value_t = 25_000, value_parser = clap::value_parser!(u32).range(1..))]
     max_requests_per_namespace: u32,
-    /// Admission policies that must be in force, separated by commas. If one is missing, the log and every limit say so
-    /// (condition Unguarded). Empty: none is checked.
+    /// Comma-separated admission policies that must be enforced. A missing policy is reported in
+    /// the log and on every limit (condition Unguarded). An empty value disables the check.
     #[arg(long, env = "SLUICE_ADMISSION_POLICIES", value_delimiter = ',', default_value = POLICIES)]
     admission_policies: Vec<String>,
-    /// Deprecated: --admission-policies.
+    /// Deprecated alias of --admission-policies.
     #[arg(
         long,
         env = "SLUICE_GUARD_BINDINGS",
@@ -87,22 +90,25 @@ pub(super) struct Arguments {
         hide = true
     )]
     guard_bindings: Vec<String>,
-    /// Whether to elect a leader with a Lease. Without it, this controller leads at once, even if another one leads.
+    /// Whether to elect a leader using a Lease. If false, this controller acts as the leader
+    /// immediately, even if there already is one.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     leader_elect: bool,
-    /// Namespace of the Lease. By default that of the pod, or of the kubeconfig's context.
+    /// Namespace of the Lease. Defaults to the namespace of the pod or of the kubeconfig context.
     #[arg(long)]
     lease_namespace: Option<Namespace>,
-    /// Name of the Lease. Of all controllers with the same one, one leads.
+    /// Name of the Lease. Controllers that share a Lease elect one leader.
     #[arg(long, default_value = "sluice-controller")]
     lease_name: ObjectName,
-    /// Seconds after a renewal until another controller may take over. Longer while the API server answers slowly.
+    /// Seconds after the last renewal before another controller may take over. Extended while the
+    /// API server is slow to respond.
     #[arg(long, default_value_t = 3)]
     lease_duration_seconds: u16,
-    /// Seconds after a renewal until the leader stops writing. Must be shorter than the lease duration.
+    /// Seconds after the last renewal before the leader stops writing. Must be shorter than the
+    /// lease duration.
     #[arg(long, default_value_t = 2.0)]
     renew_deadline_seconds: f32,
-    /// Seconds between renewals, and between attempts.
+    /// Seconds between attempts to acquire or renew the Lease.
     #[arg(long, default_value_t = 1.0)]
     retry_period_seconds: f32,
     #[command(flatten)]
@@ -116,7 +122,7 @@ enum LogFormat {
 }
 
 impl Arguments {
-    /// Admission policies that must be in force. The deprecated name of the flag works too.
+    /// Returns the admission policies that must be enforced, honouring the deprecated flag.
     fn guards(&self) -> Vec<String> {
         let former: Vec<String> = given(&self.guard_bindings);
         if former.is_empty() {
@@ -189,7 +195,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     };
     let stop = stop_on_signal()?;
     let running = controller::run(config, transport, stop.clone());
-    // In a task of its own: the runtime's workers wake each other faster than the main thread.
+    // Spawned, because worker threads wake each other faster than they wake the main thread.
     let ended = tokio::spawn(running).await.map_err(CliError::Broken)?;
     if let Some(webhook) = webhook.filter(|_| *stop.borrow()) {
         webhook.linger().await;
@@ -197,7 +203,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     Ok(ended?)
 }
 
-/// The names that are not empty.
+/// Returns the non-empty names.
 fn given(names: &[String]) -> Vec<String> {
     names.iter().filter(|it| !it.is_empty()).cloned().collect()
 }
@@ -216,7 +222,7 @@ fn start_logs(format: LogFormat) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Becomes true at the first SIGTERM or SIGINT.
+/// Returns a receiver that becomes `true` on the first SIGTERM or SIGINT.
 fn stop_on_signal() -> Result<watch::Receiver<bool>, CliError> {
     let (sender, receiver) = watch::channel(false);
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Signal)?;
@@ -228,7 +234,7 @@ fn stop_on_signal() -> Result<watch::Receiver<bool>, CliError> {
             _ = interrupt.recv() => info!("received SIGINT, stopping"),
         }
         sender.send_replace(true);
-        // A second receiver keeps the channel open until the process ends.
+        // Keep the channel open for as long as there is a receiver.
         sender.closed().await;
     });
     Ok(receiver)

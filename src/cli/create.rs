@@ -1,4 +1,4 @@
-//! `sluice create`: creates a limit or a lock. The server's defaults apply to everything that is not given.
+//! `sluice create`: creates a limit or lock. Omitted fields get the server's defaults.
 
 use std::collections::BTreeMap;
 
@@ -24,64 +24,69 @@ Examples:
   sluice create matlab --slots 3
   sluice create build --slots 2 --per-worker --override worker-3=4
   sluice create licences/matlab --slots 5 --allow-namespaces All --release-policy Confirmed
-  sluice create api --slots 10 --decay 2/1s          rate limit: two slots come back each second
+  sluice create api --slots 10 --decay 2/1s    # rate limit that refills two slots per second
   sluice create lock/production --lease 30 --lock-delay 5
   sluice create matlab --slots 3 --dry-run > matlab.yaml")]
 pub(super) struct Arguments {
     #[command(flatten)]
     named: Named,
-    /// How many slots there are; with --per-worker, for each worker.
+    /// Number of slots (per worker with --per-worker).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=1_000_000))]
     slots: Option<i32>,
-    /// Gives each worker a limit of its own.
+    /// Create a separate limit for each worker.
     #[arg(long)]
     per_worker: bool,
-    /// Label of the pods that names the worker. By default sluice.dev/worker.
+    /// Pod label that identifies the worker. Defaults to sluice.dev/worker.
     #[arg(long, value_name = "LABEL", requires = "per_worker")]
     pod_label: Option<String>,
-    /// Slots of a single worker; may be given several times.
+    /// Number of slots for a specific worker. May be repeated.
     #[arg(long = "override", value_name = "WORKER=N", requires = "per_worker")]
     overrides: Vec<String>,
-    /// Largest number of workers.
+    /// Maximum number of workers.
     #[arg(long, value_name = "N", requires = "per_worker")]
     max_workers: Option<i32>,
-    /// Seconds without holders and waiting requests after which the lock, or the limit of a worker, is deleted.
+    /// Seconds without holders or waiting requests after which the lock, or a worker's limit, is
+    /// deleted.
     #[arg(long, value_name = "SECONDS")]
     idle_seconds: Option<i32>,
-    /// Active grants slots, Paused grants nothing new, Disabled lets every pod start.
+    /// Operating mode: Active grants slots, Paused stops new grants, Disabled lets every pod start.
     #[arg(long, value_parser = ["Active", "Paused", "Disabled"])]
     mode: Option<String>,
-    /// Whether smaller requests may overtake a blocked one: Strict no, Backfill yes.
+    /// Queue order: Backfill lets smaller requests overtake a blocked one, Strict does not.
     #[arg(long, value_parser = ["Strict", "Backfill"])]
     order: Option<String>,
     /// Seconds after which a blocked request can no longer be overtaken.
     #[arg(long, value_name = "SECONDS")]
     reserve_after_seconds: Option<i32>,
-    /// Which request is next: the first that came (FirstCome), or one of the namespace that holds the fewest slots (Fair).
+    /// Sharing between namespaces: FirstCome grants the oldest request first, Fair prefers the
+    /// namespace that holds the fewest slots.
     #[arg(long, value_parser = ["FirstCome", "Fair"])]
     sharing: Option<String>,
-    /// Other namespaces that may use it: Same (none), All, or labels such as team=a,tier=gold.
+    /// Other namespaces allowed to use the limit or lock: Same (none), All, or labels such as
+    /// team=a,tier=gold.
     #[arg(long, value_name = "WHICH")]
     allow_namespaces: Option<String>,
-    /// When the end of a pod cannot be confirmed: release after a while (Presumed), or wait for confirmation (Confirmed).
+    /// Policy for pods whose termination cannot be confirmed: Presumed releases the slots after a
+    /// delay, Confirmed waits for confirmation.
     #[arg(long, value_parser = ["Presumed", "Confirmed"])]
     release_policy: Option<String>,
-    /// Seconds until slots are released when the end of a pod cannot be confirmed.
+    /// Seconds before slots are released if a pod's termination cannot be confirmed.
     #[arg(long, value_name = "SECONDS")]
     settle_seconds: Option<i32>,
-    /// Makes it a rate limit: slots that come back in a time, such as 2/1s or 100/1h.
+    /// Refill rate, such as 2/1s or 100/1h. Creates a rate limit.
     #[arg(long, value_name = "N/TIME")]
     decay: Option<String>,
-    /// Most slots that the pods and claims of one namespace may hold together.
+    /// Maximum number of slots that the pods and claims of one namespace may hold in total.
     #[arg(long, value_name = "N")]
     max_slots_per_namespace: Option<i32>,
-    /// Longest time in seconds that the grant of a claim lasts without a renewal.
+    /// Maximum number of seconds that a claim stays granted without a renewal.
     #[arg(long, value_name = "SECONDS")]
     lease: Option<i32>,
-    /// Seconds that slots stay taken after a claim's lease has expired.
+    /// Seconds that slots remain unavailable after a claim's lease expires.
     #[arg(long, value_name = "SECONDS")]
     lock_delay: Option<i32>,
-    /// Prints the manifest and creates nothing. The manifest has a namespace only if you name one.
+    /// Print the manifest without creating anything. The manifest includes a namespace only if you
+    /// specify one.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -91,8 +96,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    // Report wrong arguments before a server is asked. Without `--namespace`, the file of a dry run fits every namespace, as
-    // that of `kubectl create --dry-run=client` does.
+    // Validate the arguments before contacting the server. Without `--namespace`, the dry-run
+    // manifest applies to any namespace, like that of `kubectl create --dry-run=client`.
     let target = arguments
         .named
         .target(arguments.scope.named().unwrap_or_default())?;
@@ -119,22 +124,22 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Err(kube::Error::Api(status)) if status.is_already_exists() => {
             return Err(CliError::Conflict(exists(&target)));
         }
-        Err(source) => return Err(failed(format!("{target} cannot be created"), source)),
+        Err(source) => return Err(failed(format!("failed to create {target}"), source)),
     };
     let text = || {
         let slots = created.data["spec"]["slots"].as_u64();
         let slots = slots.map(|it| words::counted(it, "slot"));
         let with = match slots {
-            Some(slots) if arguments.per_worker => format!(" with {slots} for each worker"),
+            Some(slots) if arguments.per_worker => format!(" with {slots} per worker"),
             Some(slots) => format!(" with {slots}"),
             None => String::new(),
         };
-        format!("{target} is created{with}\n")
+        format!("{target} created{with}\n")
     };
     arguments.output.one(&created, text)
 }
 
-/// Returns a warning for each option that another option cancels.
+/// Returns a warning for each option that another option overrides.
 fn ineffective(arguments: &Arguments) -> Vec<String> {
     let mut warnings = Vec::new();
     if arguments.reserve_after_seconds.is_some() && arguments.order.as_deref() == Some("Strict") {
@@ -161,26 +166,27 @@ fn ineffective(arguments: &Arguments) -> Vec<String> {
 
 fn exists(target: &LimitKey) -> String {
     let remedy = match target.kind {
-        LimitKind::Limit => format!("`{}` changes its slots", set_slots(target, "N")),
-        LimitKind::Lock => format!("`sluice get {}` shows it", anywhere(target)),
+        LimitKind::Limit => format!("use `{}` to change its slots", set_slots(target, "N")),
+        LimitKind::Lock => format!("use `sluice get {}` to inspect it", anywhere(target)),
     };
-    format!("{target} exists already and is unchanged; {remedy}")
+    format!("{target} already exists and was not changed; {remedy}")
 }
 
-/// Refuses a limit that belongs to a family: a limit that a person made would be in the way of the family's own.
+/// Fails if `target` belongs to a family, since a manually created limit would conflict with the
+/// one that the family manages.
 async fn refuse_in_family(server: &Server, target: &LimitKey) -> Result<(), CliError> {
     let Some(family) = owned::family(server, target, None).await? else {
         return Ok(());
     };
     Err(CliError::Conflict(format!(
-        "{} has a limit for each worker. Sluice creates the limit of {} when a pod first needs it; `{}` sets its slots",
+        "{} is a per-worker limit, and Sluice creates the limit for {} when a pod first needs it; use `{}` to set its slots",
         family.target,
         family.worker,
         set_slots(target, "N")
     )))
 }
 
-/// The object to be created.
+/// Builds the manifest of the object to create.
 fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     let key = target.short();
     match target.kind {
@@ -193,13 +199,13 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
                 || arguments.reserve_after_seconds.is_some();
             if only_limits {
                 return Err(format!(
-                    "{key} is a lock: --slots, --per-worker, --decay, --sharing, --max-slots-per-namespace and --reserve-after-seconds apply only to limits. Leave them out, or name a limit"
+                    "{key} is a lock: --slots, --per-worker, --decay, --sharing, --max-slots-per-namespace and --reserve-after-seconds apply only to limits; remove them, or specify a limit"
                 ));
             }
         }
         LimitKind::Limit if arguments.idle_seconds.is_some() && !arguments.per_worker => {
             return Err(format!(
-                "{key} is a limit: --idle-seconds applies only to locks, and to limits with --per-worker. Leave it out"
+                "{key} is a limit: --idle-seconds applies only to locks and to limits with --per-worker; remove it"
             ));
         }
         LimitKind::Limit if arguments.slots.is_none() => {
@@ -209,7 +215,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
                 namespace => format!(" -n {namespace}"),
             };
             return Err(format!(
-                "{key} needs a number of slots: `sluice create {key} --slots N{place}`. A lock is `sluice create lock/{key}{place}`"
+                "{key} needs a number of slots: `sluice create {key} --slots N{place}`. To create a lock, use `sluice create lock/{key}{place}`"
             ));
         }
         LimitKind::Limit => {}
@@ -255,7 +261,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     }))
 }
 
-/// An object with the fields that have a value.
+/// Builds a JSON object from the fields that have a value.
 fn given<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let fields = fields.into_iter();
     let fields = fields.filter_map(|(name, value)| Some((name.to_owned(), value?)));
@@ -280,11 +286,11 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
         let (worker, slots) = pair
             .and_then(|(worker, slots)| Some((worker, slots.parse::<u32>().ok()?)))
             .filter(|(worker, _)| !worker.is_empty())
-            .ok_or_else(|| format!("--override {said}: write WORKER=N, as in worker-3=4"))?;
+            .ok_or_else(|| format!("--override {said}: expected WORKER=N, such as worker-3=4"))?;
         let key = Key::parse(worker).ok();
         if key.is_none_or(|it| it.segments().count() != 1) {
             return Err(format!(
-                "--override {said}: no pod can name the worker {worker:?}; a worker has lower case letters and digits, with single '-' and '.' between them"
+                "--override {said}: invalid worker name {worker:?}; use lowercase letters and digits, separated by a single '-' or '.'"
             ));
         }
         overrides.insert(worker.to_owned(), slots.into());
@@ -300,29 +306,29 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
     ]))
 }
 
-/// Reads `2/1s`: 2 slots come back each second.
+/// Parses a refill rate such as `2/1s` (two slots per second).
 fn decay(text: &str) -> Result<Value, String> {
-    let bad = |why: &str| format!("--decay {text}: {why}; write N/TIME, as in 2/1s or 100/1h");
-    let (slots, time) = text.split_once('/').ok_or_else(|| bad("it has no '/'"))?;
+    let bad = |why: &str| format!("--decay {text}: {why}; expected N/TIME, such as 2/1s or 100/1h");
+    let (slots, time) = text.split_once('/').ok_or_else(|| bad("missing '/'"))?;
     let slots: u32 = slots
         .parse()
         .map_err(|_| bad(&format!("{slots:?} is not a number of slots")))?;
     let time = parse_duration(time).map_err(|why| bad(&why.to_string()))?;
     let seconds = time.as_secs();
     if time.subsec_nanos() != 0 || seconds == 0 {
-        return Err(bad("use whole seconds"));
+        return Err(bad("the period must be in whole seconds"));
     }
     Ok(json!({"slots": slots, "perSeconds": seconds}))
 }
 
-/// Reads `Same`, `All`, or the labels of namespaces.
+/// Parses `Same`, `All` or a list of namespace labels.
 fn allowed(text: &str) -> Result<Value, String> {
     if matches!(text, "Same" | "All") {
         return Ok(json!({"from": text}));
     }
     let bad = |why: &str| {
         format!(
-            "--allow-namespaces {text:?}: {why}write Same, All, or labels as in team=a,tier=gold"
+            "--allow-namespaces {text:?}: {why}expected Same, All, or labels such as team=a,tier=gold"
         )
     };
     let mut labels = Map::new();
@@ -332,7 +338,7 @@ fn allowed(text: &str) -> Result<Value, String> {
         check_label(name).map_err(|why| bad(&format!("label {name:?}: {why}; ")))?;
         check_label_value(value).map_err(|why| bad(&format!("value {value:?}: {why}; ")))?;
         if labels.insert(name.to_owned(), value.into()).is_some() {
-            return Err(bad(&format!("label {name} is there twice; ")));
+            return Err(bad(&format!("duplicate label {name}; ")));
         }
     }
     Ok(json!({"from": "Selector", "selector": {"matchLabels": labels}}))
@@ -401,13 +407,19 @@ mod tests {
             ("ops/gpu", "`sluice create lock/gpu -n ops`"),
             ("lock/deploy --slots 3", "is a lock"),
             ("gpu --slots 3 --override w=4", "--per-worker"),
-            ("gpu --slots 3 --per-worker --override w", "write WORKER=N"),
-            ("gpu --slots 3 --allow-namespaces some", "write Same, All"),
+            (
+                "gpu --slots 3 --per-worker --override w",
+                "expected WORKER=N",
+            ),
+            (
+                "gpu --slots 3 --allow-namespaces some",
+                "expected Same, All",
+            ),
             ("gpu --slots 3 --allow-namespaces team=a!", "value \"a!\""),
             ("gpu --slots 3 --allow-namespaces te~m=a", "label \"te~m\""),
             (
                 "gpu --slots 3 --allow-namespaces team=a,team=b",
-                "label team is there twice",
+                "duplicate label team",
             ),
             (
                 "gpu --slots 3 --per-worker --pod-label label!",
@@ -415,10 +427,10 @@ mod tests {
             ),
             (
                 "gpu --slots 3 --per-worker --override W_1=4",
-                "no pod can name the worker",
+                "invalid worker name",
             ),
             ("gpu --slots -1", "-1"),
-            ("gpu --slots 3 --decay 2", "no '/'"),
+            ("gpu --slots 3 --decay 2", "missing '/'"),
             ("gpu --slots 3 --decay x/1s", "not a number"),
             ("gpu --slots 3 --decay 2/500ms", "whole seconds"),
             ("gpu --slots 3 --decay 2/1500ms", "whole seconds"),
@@ -429,7 +441,7 @@ mod tests {
             ("lock/deploy --decay 2/1s", "is a lock"),
             ("lock/deploy --sharing Fair", "is a lock"),
         ] {
-            // An empty namespace: it is not known before a connection is made.
+            // The namespace is unknown until connected.
             let error = made("", words).unwrap_err();
             assert!(error.contains(why), "{words}: {error}");
         }

@@ -1,102 +1,105 @@
-//! Why a command failed: one type for all commands, which `main` turns into an exit code.
+//! The error type shared by all subcommands, and its mapping to exit codes.
 
 use crate::cli::exit;
 use crate::cli::refusal;
 
-/// Why a command failed.
+/// An error returned by a subcommand.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
-    /// There is no connection to an API server.
+    /// Connecting to the API server failed.
     #[error(transparent)]
     Connect(#[from] crate::client::ConnectError),
-    /// The controller could not run.
+    /// The controller failed to run.
     #[error(transparent)]
     Run(#[from] crate::controller::RunError),
-    /// The API server refused a request.
+    /// A request to the API server failed.
     #[error("{what}: {}", refusal::said(source))]
     Server {
-        /// What has failed, as in `limit team/db cannot be read`.
+        /// The failed operation, such as `failed to read limit team/db`.
         what: String,
-        /// The server's error.
+        /// The underlying error.
         source: kube::Error,
     },
-    /// An object that the user named does not exist, or may not be read.
+    /// An object named by the user does not exist, or the user lacks permission to read it.
     #[error("{0}")]
     Missing(String),
     /// A file could not be written.
-    #[error("{path} cannot be written: {source}")]
+    #[error("failed to write {path}: {source}")]
     Write {
         /// Path of the file.
         path: String,
-        /// The cause.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A manifest could not be rendered.
-    #[error("it cannot be rendered: {0}")]
+    /// A manifest or other output could not be serialized.
+    #[error("failed to serialize output: {0}")]
     Render(String),
-    /// The arguments are invalid, or conflict with each other.
+    /// The arguments are invalid or conflict with each other.
     #[error("{0}")]
     Usage(String),
-    /// The state of the cluster does not allow what the user wants.
+    /// The operation conflicts with the current state of the cluster.
     #[error("{0}")]
     Conflict(String),
-    /// The command could not finish its work. The message says what is left to do.
+    /// The operation is incomplete. The message describes the remaining work.
     #[error("{0}")]
     Unfinished(String),
     /// The controller crashed because of a bug.
     #[error("the controller crashed: {0}; this is a bug, see the log above")]
     Broken(tokio::task::JoinError),
-    /// Signal handlers cannot be installed.
-    #[error("cannot install signal handlers: {0}")]
+    /// Signal handlers could not be installed.
+    #[error("failed to install signal handlers: {0}")]
     Signal(std::io::Error),
-    /// A failure with an exit code of its own.
+    /// A failure with a specific exit code.
     #[error("{message}")]
     Ended {
         /// The exit code.
         code: u8,
-        /// The message for the user.
+        /// The error message.
         message: String,
     },
-    /// A signal has ended the user's command, or the wait for slots. This process then ends by the same signal.
+    /// A signal killed the user's command or interrupted the wait for slots. The process exits by
+    /// re-raising the signal.
     #[error("{message}")]
     Killed {
-        /// The number of the signal.
+        /// The signal number.
         signal: i32,
-        /// The message for the user. Empty if the signal has ended the user's command.
+        /// The error message. Empty if the signal killed the user's command.
         message: String,
     },
-    /// The runtime of this process could not be started.
-    #[error("this process cannot start its threads: {0}")]
+    /// The async runtime could not be started.
+    #[error("failed to start the async runtime: {0}")]
     Runtime(std::io::Error),
-    /// The port for the page of `sluice ui` cannot be opened.
-    #[error("port {port} of 127.0.0.1 cannot be opened: {source}; choose another one with --port")]
+    /// `sluice ui` could not bind its port.
+    #[error("failed to listen on 127.0.0.1:{port}: {source}; choose another port with --port")]
     Port {
-        /// The port. 0 means any free port.
+        /// The requested port, or 0 for any free port.
         port: u16,
-        /// The cause.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// This machine gives no random numbers, so the link of the page cannot have a secret.
-    #[error("this machine gives no random numbers, which the link of the page needs: {0}")]
+    /// The system's random number generator failed, so `sluice ui` has no access token.
+    #[error("failed to generate a random access token for the UI: {0}")]
     Random(String),
-    /// The terminal cannot be used for drawing.
-    #[error("no terminal to draw on: {0}; `sluice limits` prints the same once")]
+    /// The terminal could not be initialized.
+    #[error(
+        "failed to initialize the terminal: {0}; use `sluice limits` to print the same information once"
+    )]
     Terminal(std::io::Error),
 }
 
 impl CliError {
-    /// The exit code of a subcommand that acquires slots.
+    /// Returns the exit code for a subcommand that acquires slots.
     pub(super) fn code(&self) -> u8 {
         self.code_or(exit::FAILED)
     }
 
-    /// The exit code of a subcommand. `failed` is the code for errors that have no code of their own.
+    /// Returns the exit code, or `default` if the error has no specific one.
     pub(super) fn code_or(&self, failed: u8) -> u8 {
         match self {
             Self::Ended { code, .. } => *code,
             Self::Killed { signal, .. } => exit::by_signal(*signal),
             Self::Usage(_) => exit::USAGE,
-            // The server rejects a value that the user has written.
+            // The API server rejected a user-supplied value.
             Self::Server {
                 source: kube::Error::Api(status),
                 ..
@@ -105,8 +108,8 @@ impl CliError {
         }
     }
 
-    /// The error without its message, if the caller wants none for a request that was not granted in time: `cron` mails each
-    /// line that a job prints. The exit code says enough.
+    /// Clears the message of a timed-out or superseded request if `quiet` is set. The exit code is
+    /// enough, and `cron` mails any output of a job.
     pub(super) fn unless_quiet(mut self, quiet: bool) -> Self {
         if let Self::Ended { code, message } = &mut self
             && quiet
@@ -117,18 +120,18 @@ impl CliError {
         self
     }
 
-    /// Whether the server refuses the request because the caller lacks the right.
+    /// Returns `true` if the API server responded with 403 Forbidden.
     pub(super) fn is_forbidden(&self) -> bool {
         matches!(self, Self::Server { source: kube::Error::Api(status), .. } if status.code == 403)
     }
 
-    /// Whether the object does not exist, or the server does not know its kind.
+    /// Returns `true` if the object or its resource type does not exist.
     pub(super) fn is_not_found(&self) -> bool {
         matches!(self, Self::Server { source: kube::Error::Api(status), .. } if status.code == 404)
     }
 }
 
-/// An error with an exit code of its own.
+/// Creates an error with a specific exit code.
 pub(super) fn ended(code: u8, message: impl Into<String>) -> CliError {
     CliError::Ended {
         code,

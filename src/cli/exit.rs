@@ -1,46 +1,54 @@
-//! The exit codes of the command. They are documented in `sluice run --help` and in docs/cli.md. Scripts depend on
-//! them, so they must not change.
+//! Exit codes.
+//!
+//! They are documented in `sluice run --help` and `docs/cli.md`. Scripts depend on them, so they
+//! must not change.
 
-/// A newer request with the same --only-latest name replaced this request while it waited.
+/// The waiting request was superseded by a newer one with the same `--only-latest` name.
 pub(super) const SUPERSEDED: u8 = 121;
-/// The lease was lost while the command ran; the command was stopped.
+/// The lease was lost while the command was running, and the command was stopped.
 pub(super) const LOST: u8 = 122;
-/// The request was refused: denied, missing, forbidden, or its id belongs to another request.
+/// The request was rejected: denied, missing, forbidden, or its ID belongs to another request.
 pub(super) const REFUSED: u8 = 123;
-/// Nothing was granted within --timeout.
+/// The request was not granted within `--timeout`.
 pub(super) const TIMEOUT: u8 = 124;
-/// Sluice itself failed: no server, no answer, no guardian.
+/// Sluice itself failed: no server, no response or no guardian.
 pub(super) const FAILED: u8 = 125;
-/// The command was found, but cannot be executed.
+/// The command was found but is not executable.
 pub(super) const NOT_EXECUTABLE: u8 = 126;
 /// The command was not found.
 pub(super) const NOT_FOUND: u8 = 127;
-/// A subcommand that never holds anything, such as `sluice get`, has failed.
+/// A subcommand that never holds slots, such as `sluice get`, failed.
 pub(super) const FAILURE: u8 = 1;
-/// The arguments are wrong. clap uses the same code.
+/// The arguments are invalid. Matches clap's exit code.
 pub(super) const USAGE: u8 = 2;
 
-/// The exit code of a process that a signal has ended, as in shells.
+/// Returns the exit code that shells report for a process killed by `signal`.
 pub(super) fn by_signal(signal: i32) -> u8 {
     u8::try_from(signal.saturating_add(128)).unwrap_or(FAILED)
 }
 
-/// The exit codes in `--help` of subcommands that run no command.
+/// The exit code section of `--help` for subcommands that do not run a command.
 pub(super) const HELP_WITHOUT_COMMAND: &str = "\
-Exit code: 0 when it was granted. Otherwise:
-  121  a newer request took its place (--only-latest)
-  123  refused: denied, missing, forbidden        124  nothing was granted within --timeout
-  125  Sluice failed: no server, no answer        2    the arguments are wrong
-  128+N  signal N came while it waited";
+Exit code: 0 if the request was granted. Otherwise:
+  2      invalid arguments
+  121    superseded by a newer request (--only-latest)
+  123    rejected: denied, missing or forbidden
+  124    not granted within --timeout
+  125    Sluice failed: no server or no response
+  128+N  interrupted by signal N while waiting";
 
-/// The exit codes in `--help` of subcommands that run a command.
+/// The exit code section of `--help` for subcommands that run a command.
 pub(super) const HELP: &str = "\
-Exit code: that of CMD, or 128+N if signal N ended it. Sluice itself uses:
-  121  a newer request took its place (--only-latest)
-  122  the lease was lost and CMD was stopped     123  refused: denied, missing, forbidden
-  124  nothing was granted within --timeout       125  Sluice failed: no server, no answer
-  126  CMD cannot be executed                     127  CMD was not found
-  2    the arguments are wrong                    128+N  signal N came while it waited";
+Exit code: that of CMD, or 128+N if CMD was killed by signal N. Sluice itself uses:
+  2      invalid arguments
+  121    superseded by a newer request (--only-latest)
+  122    the lease was lost and CMD was stopped
+  123    rejected: denied, missing or forbidden
+  124    not granted within --timeout
+  125    Sluice failed: no server or no response
+  126    CMD is not executable
+  127    CMD was not found
+  128+N  interrupted by signal N while waiting";
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,5 @@
-//! `sluice crds`, `sluice api-reference` and `sluice cli-reference`: write the checked-in files that are generated from
-//! the types.
+//! `sluice crds`, `sluice api-reference` and `sluice cli-reference`: regenerate the checked-in
+//! files that are derived from Rust types.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::cli::manual;
 Examples:
   sluice crds --output crds && kubectl apply --server-side -f crds")]
 pub(super) struct Crds {
-    /// Directory to write to.
+    /// Output directory.
     #[arg(long, default_value = "crds")]
     output: PathBuf,
 }
@@ -23,7 +23,7 @@ pub(super) struct Crds {
 /// Arguments of `sluice api-reference` and `sluice cli-reference`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Reference {
-    /// File to write. By default the page in docs.
+    /// Output file. Defaults to the corresponding page in docs/.
     #[arg(long)]
     output: Option<PathBuf>,
 }

@@ -1,22 +1,24 @@
-//! Subcommands that people expect from other tools, and that Sluice does not have. Each says what to run instead. Without
-//! them, clap would suggest a subcommand that does something else. Tested below.
+//! Hidden stubs for subcommands that other tools have and Sluice does not.
+//!
+//! Each stub fails with the command to run instead. Without them, clap would suggest a similarly
+//! named subcommand that does something else.
 
 use crate::cli::error::CliError;
 use crate::cli::look::target::anywhere;
 use crate::cli::look::{kind, target};
 use crate::ledger::LimitKey;
 
-/// The limit or lock that such a subcommand is about.
+/// Arguments of an unsupported subcommand.
 #[derive(Debug, clap::Args)]
 pub(super) struct Named {
     /// Limit or lock.
     key: String,
-    /// Whatever else they write.
+    /// Remaining arguments.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     more: Vec<String>,
 }
 
-/// Deleting is left to kubectl.
+/// Points the user to `kubectl delete`.
 pub(super) fn delete(named: &Named) -> Result<(), CliError> {
     let it = target::parse(&named.key, false, "")?;
     let resource = kind::resource(it.kind);
@@ -27,21 +29,22 @@ pub(super) fn delete(named: &Named) -> Result<(), CliError> {
     )))
 }
 
-/// A lock is free when its holder releases it. Only for a holder that has ended unnoticed there is `sluice release`.
+/// Explains that a lock is freed by its holder. `sluice release` is only for a holder whose
+/// termination went unnoticed.
 pub(super) fn unlock(named: &Named) -> Result<(), CliError> {
     let is_lock = target::parse(&named.key, true, "").is_ok();
     let it = target::parse(&named.key, is_lock, "")?;
     Err(CliError::Usage(free(&it)))
 }
 
-/// How to free a limit or lock that another holder has.
+/// Explains how to free a limit or lock that has another holder.
 pub(super) fn free(it: &LimitKey) -> String {
     let key = match it.namespace.as_str() {
         "" => it.short(),
         _ => anywhere(it),
     };
     format!(
-        "{key} is free when its holder has ended, or gives it back; `sluice holders {key}` says who that is. If a holder has ended and still counts, use `sluice release {key} --holder NAME --force --reason TEXT`. A claim of yours is released with `sluice release claim/NAME`"
+        "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` to find the holder. If a terminated holder is still counted, use `sluice release {key} --holder NAME --force --reason TEXT`. To release your own claim, use `sluice release claim/NAME`"
     )
 }
 

@@ -1,14 +1,15 @@
-//! How much memory waiting pods and claims may take, from the limit of the container that this process runs in.
+//! Derives the memory budget for waiting pods and claims from the container's memory limit.
 
 use crate::ledger::MemoryBounds;
 use crate::ledger::bounds::REQUEST_KB;
 
-/// Where the kernel says how much memory this process may use: bytes, or "max".
+/// The cgroup v2 memory limit: a number of bytes, or `max`.
 const LIMIT: &str = "/sys/fs/cgroup/memory.max";
-/// Memory that a controller needs for everything else: code, connections, and the largest page of a list.
+/// Memory reserved for the rest of the controller: code, connections and the largest list page.
 const BESIDES_BYTES: u64 = 96 * 1024 * 1024;
 
-/// Memory bounds for a controller that keeps this number of requests for each namespace.
+/// Returns the memory bounds for a controller that tracks up to `requests_per_namespace` requests
+/// in each namespace.
 pub(super) fn bounds(requests_per_namespace: u32) -> MemoryBounds {
     let requests = usize::try_from(requests_per_namespace).unwrap_or(usize::MAX);
     let limit = std::fs::read_to_string(LIMIT).ok();
@@ -19,7 +20,7 @@ pub(super) fn bounds(requests_per_namespace: u32) -> MemoryBounds {
     }
 }
 
-/// Kilobytes that are left for requests within this limit. `None`: there is no limit.
+/// Returns the kilobytes available for requests under the cgroup `limit`, or `None` if unlimited.
 fn within(limit: &str) -> Option<usize> {
     let bytes: u64 = limit.trim().parse().ok()?;
     usize::try_from(bytes.saturating_sub(BESIDES_BYTES) / 1024).ok()

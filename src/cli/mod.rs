@@ -1,7 +1,22 @@
-//! The `sluice` command. Each subcommand is a small module that calls the library, which makes the decisions. Tested in
-//! `tests/it`, as a user would run the command.
+//! The `sluice` command-line tool: argument parsing and dispatch.
+//!
+//! Subcommands are thin wrappers around the library, which makes all decisions about slots. Modules
+//! are layered, and each imports only from the rows below it (enforced by `tests/it/purity.rs`):
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `kubectl_plugin` | Running as `kubectl sluice` |
+//! | `commands` | One module per subcommand |
+//! | `live` | Watch cache and views for `top` and `ui` |
+//! | `query` | Reads cluster state and explains it |
+//! | `args` | Shared flags and the API server connection |
+//! | `output` | Tables, JSON, YAML and diagnostics |
+//! | `objects` | List and patch calls |
+//! | `error`, `poll`, `api_error`, `exit` | Errors, polling and exit codes |
+//!
+//! The tests in `tests/it/cli` run the binary end to end.
 
-// A command goes on when its messages cannot be written: `output::tell`.
+// `eprintln!` panics if stderr cannot be written. Use `output::print_stderr` instead.
 #![deny(clippy::disallowed_macros)]
 
 mod acquire;
@@ -56,80 +71,81 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Subcommands {
-    /// Runs a command while slots and locks are held.
+    /// Run a command while holding slots and locks.
     Run(run::Arguments),
-    /// Runs a command while a lock is held.
+    /// Run a command while holding a lock.
     Lock(run::LockArguments),
-    /// Acquires slots and locks for a script, and keeps them until they are released.
+    /// Acquire slots and locks for a script and hold them until released.
     Acquire(acquire::Arguments),
-    /// Waits until a rate limit allows one more.
+    /// Wait until a rate limit allows another call.
     RateLimit(rate_limit::Arguments),
-    /// Lists limits and locks: how many slots, in use, waiting.
+    /// List limits and locks with their slots, usage and waiting requests.
     #[command(aliases = ["list", "ls", "status", "ps"])]
     Limits(limits::Arguments),
-    /// Shows the settings and the state of a limit or lock.
+    /// Show the settings and status of a limit or lock.
     Get(get::Arguments),
-    /// Lists the holders of a limit or lock.
+    /// List the holders of a limit or lock.
     Holders(holders::Arguments),
-    /// Lists the queue of a limit or lock, and why each entry waits.
+    /// List the queue of a limit or lock and why each request is waiting.
     Queue(queue::Arguments),
-    /// Explains why a pod or claim waits, or what it holds.
+    /// Explain why a pod or claim is waiting, or what it holds.
     Why(why::Arguments),
-    /// Checks the installation, or with --pre the cluster before it.
+    /// Check the installation, or with --pre the cluster before installing.
     Check(check::Arguments),
-    /// Shows limits and locks live.
+    /// Show a live view of limits and locks.
     Top(top::Arguments),
-    /// Shows limits, holders and queues live, on a page in your browser.
+    /// Show a live view of limits, holders and queues in your browser.
     Ui(ui::Arguments),
-    /// Creates a limit or a lock.
+    /// Create a limit or lock.
     Create(create::Arguments),
-    /// Changes a limit.
+    /// Update a limit.
     Set(set::Arguments),
-    /// Stops granting; current holders keep their slots.
+    /// Stop granting slots; current holders keep theirs.
     Pause(pause::Pause),
-    /// Ends a pause: slots are granted again.
+    /// Resume granting slots after a pause.
     Resume(pause::Resume),
-    /// Releases a claim of yours, or forces the release of a holder that has ended.
+    /// Release your own claim, or force-release a holder that has terminated.
     Release(release::Arguments),
-    /// Tells a limit how many of its slots are used outside Sluice.
+    /// Report how many slots of a limit are in use outside Sluice.
     Report(report::Arguments),
-    /// Freezes limits and locks until running pods are counted again; --end lifts it.
+    /// Freeze limits and locks until running pods are recounted; lift with --end.
     Quarantine(quarantine::Arguments),
-    /// Starts all waiting pods and Jobs without their slots, and removes Sluice's finalizer: before an uninstall.
+    /// Start all waiting pods and Jobs without slots and remove Sluice's finalizer, before
+    /// uninstalling.
     UngateAll(ungate_all::Arguments),
-    /// Runs the controller.
+    /// Run the controller.
     Controller(controller::Arguments),
-    /// Writes the CRDs to a folder.
+    /// Write the CRDs to a directory.
     Crds(generate::Crds),
-    /// Prints the completion for a shell.
+    /// Generate a shell completion script.
     Completion(completion::Arguments),
-    /// Says how to delete a limit or lock.
+    /// Explain how to delete a limit or lock.
     #[command(hide = true, aliases = ["remove", "rm"])]
     Delete(instead::Named),
-    /// Says how to free a lock.
+    /// Explain how to free a lock.
     #[command(hide = true, aliases = ["force-unlock", "steal"])]
     Unlock(instead::Named),
-    /// Starts the command of `sluice run`, and ends it in time.
+    /// Spawn the command of `sluice run` and terminate it before the lease expires.
     #[command(hide = true, name = run::guardian::NAME)]
     Guardian(run::guard::Pipes),
-    /// Hears the signals that the command of `sluice run` hears.
+    /// Record the signals sent to the process group of `sluice run`.
     #[command(hide = true, name = run::witness::NAME)]
     Witness,
-    /// Holds what `sluice acquire` has acquired.
+    /// Hold the slots acquired by `sluice acquire`.
     #[command(hide = true, name = acquire::NAME)]
     Keeper(acquire::Arguments),
-    /// Tells a script that its keeper has gone.
+    /// Terminate a script that has lost its slots or its keeper.
     #[command(hide = true, name = acquire::watcher::NAME)]
     Watcher(acquire::watcher::Watched),
-    /// Writes the reference of the API to a file.
+    /// Write the API reference to a file.
     #[command(hide = true)]
     ApiReference(generate::Reference),
-    /// Writes the reference of this command to a file.
+    /// Write the command-line reference to a file.
     #[command(hide = true)]
     CliReference(generate::Reference),
 }
 
-/// Parses the arguments of the process and runs the subcommand. Returns the exit code.
+/// Parses the process arguments, runs the subcommand and returns its exit code.
 pub fn main() -> u8 {
     run::descriptors::note(&[]);
     run::signals::hear_children();
@@ -137,7 +153,7 @@ pub fn main() -> u8 {
         return 0;
     }
     let command = parsed().command;
-    // Errors of these subcommands have a code of their own, because 1 may be the exit code of the user's command.
+    // These subcommands fail with a dedicated code, since the user's command may exit with 1.
     let holds = matches!(
         command,
         Subcommands::Run(_)
@@ -165,7 +181,8 @@ fn parsed() -> Arguments {
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-/// Makes an error message safe for a terminal, but keeps its line breaks. The message may have text of other users.
+/// Escapes an error message for the terminal, preserving line breaks. Messages may contain text
+/// from other users.
 fn lines(text: &str) -> String {
     let lines: Vec<String> = text.lines().map(table::printable).collect();
     lines.join("\n")
@@ -173,7 +190,7 @@ fn lines(text: &str) -> String {
 
 fn dispatch(command: Subcommands) -> Result<u8, CliError> {
     match command {
-        // These subcommands need no async runtime, and have to start quickly.
+        // These subcommands must start quickly and need no async runtime.
         Subcommands::Guardian(pipes) => Ok(run::guard::run(&pipes)),
         Subcommands::Witness => Ok(run::witness::run()),
         Subcommands::Watcher(watched) => Ok(acquire::watcher::run(&watched)),
@@ -183,7 +200,7 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
             }
             let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
             let done = runtime.block_on(perform(command));
-            // Do not wait for the threads: one that reads standard input may never end.
+            // Don't join the threads: one may be blocked on stdin forever.
             runtime.shutdown_background();
             done
         }
@@ -222,7 +239,7 @@ async fn perform(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::CliReference(arguments) => {
             generate::cli_reference(&arguments, Arguments::command())
         }
-        // `dispatch` has already run these.
+        // Already handled by `dispatch`.
         Subcommands::Guardian(_) | Subcommands::Witness | Subcommands::Watcher(_) => Ok(()),
     };
     done.map(|()| 0)

@@ -1,4 +1,4 @@
-//! Lists, names and changes objects of an API server, for several commands.
+//! List and patch helpers shared by the subcommands.
 
 use std::fmt::Debug;
 
@@ -9,16 +9,17 @@ use serde_json::Value;
 
 use crate::cli::error::{CliError, failed};
 
-/// Objects on one page of a list.
+/// Number of objects per list page.
 pub(super) const PAGE_SIZE: u32 = 500;
 
-/// Namespace and name of an object.
+/// Returns `namespace/name` for an object.
 pub(super) fn place(object: &impl ResourceExt) -> String {
     let namespace = object.namespace().unwrap_or_default();
     format!("{namespace}/{}", object.name_any())
 }
 
-/// Lists the objects that `wanted` accepts, page by page, and keeps no others in memory. `what` names them in an error.
+/// Lists the objects that match `filter`. Paginates, so that other objects are not held in memory.
+/// `what` names the objects in error messages.
 pub(super) async fn list_all<K>(
     api: &Api<K>,
     what: &str,
@@ -37,7 +38,8 @@ where
     Ok(found)
 }
 
-/// Passes each object that an API lists to `show`, page by page. `what` names the objects in an error.
+/// Calls `visit` for each listed object, one page at a time. `what` names the objects in error
+/// messages.
 pub(super) async fn list_pages<K>(
     api: &Api<K>,
     what: &str,
@@ -52,7 +54,7 @@ where
         let page = api
             .list(&params)
             .await
-            .map_err(|source| failed(format!("{what} cannot be listed"), source))?;
+            .map_err(|source| failed(format!("failed to list {what}"), source))?;
         let next = page.metadata.continue_.filter(|token| !token.is_empty());
         page.items.into_iter().for_each(&mut show);
         match next {
@@ -62,7 +64,7 @@ where
     }
 }
 
-/// Changes an object by a JSON patch with these steps. Succeeds if the object no longer exists.
+/// Applies a JSON patch to an object. Succeeds if the object no longer exists.
 pub(super) async fn patch_json<K>(api: &Api<K>, name: &str, steps: Value) -> kube::Result<()>
 where
     K: Clone + DeserializeOwned + Debug,

@@ -1,8 +1,8 @@
-//! What commands print: tables for people, and JSON and YAML, whose field names do not change.
+//! Command output: human-readable tables, and JSON and YAML with stable field names.
 //!
-//! Standard output has only the answer. Notes about what could not be read go to standard error for people, and into
-//! `notes` for programs. It is no error if a reader closes the output early (`| head`), or if a message cannot be written.
-//! Only terminals get colours, and `NO_COLOR` turns them off.
+//! Stdout carries only the result. Notes about data that could not be read go to stderr in table
+//! format, and into the `notes` field otherwise. A closed stdout (`| head`) and a failed write to
+//! stderr are not errors. Colours are used only on terminals, and `NO_COLOR` disables them.
 
 use std::io::{ErrorKind, Write as _};
 
@@ -12,10 +12,10 @@ use crate::cli::error::{CliError, unrendered};
 use crate::cli::table::fitted;
 use crate::cli::table::printable;
 
-/// How to print an answer.
+/// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
-    /// Text.
+    /// Human-readable text.
     #[default]
     Table,
     /// JSON.
@@ -24,7 +24,7 @@ pub(super) enum Format {
     Yaml,
 }
 
-/// How to print, as the arguments of a command.
+/// The `--output` flag.
 #[derive(Debug, clap::Args)]
 pub(super) struct Output {
     /// Output format.
@@ -38,7 +38,7 @@ pub(super) struct Output {
     pub(super) format: Format,
 }
 
-/// A list as programs read it.
+/// The JSON and YAML representation of a list.
 #[derive(Serialize)]
 struct List<'a, T> {
     items: &'a [T],
@@ -46,7 +46,7 @@ struct List<'a, T> {
 }
 
 impl Output {
-    /// Prints a list, with notes about what could not be read.
+    /// Prints a list, with notes about data that could not be read.
     pub(super) fn list<T: Serialize>(
         &self,
         items: &[T],
@@ -78,16 +78,17 @@ impl Output {
     }
 }
 
-/// Whether lines can be redrawn on the terminal. `TERM=dumb` says that it knows no escape sequences: the shell of an
-/// editor, a serial console.
+/// Returns `true` if the terminal supports redrawing a line. Editor shells and serial consoles set
+/// `TERM=dumb` to indicate that they do not support escape sequences.
 pub(super) fn can_redraw() -> bool {
     std::env::var_os("TERM").is_some_and(|it| !it.is_empty() && it != "dumb")
 }
 
-/// Columns of a terminal that does not report its width.
+/// Width assumed for a terminal that does not report one.
 const COLUMNS: u16 = 80;
 
-/// Cuts a line so that it can be redrawn in place. It must not reach the last column, where terminals start a new line.
+/// Truncates a line so that it can be redrawn in place. The last column stays empty, because
+/// writing to it makes terminals wrap.
 pub(super) fn in_place(line: &str) -> String {
     let size = ratatui::crossterm::terminal::size();
     let columns = size.map_or(COLUMNS, |(columns, _)| match columns {
@@ -97,22 +98,22 @@ pub(super) fn in_place(line: &str) -> String {
     fitted(line, usize::from(columns.saturating_sub(1)))
 }
 
-/// Prints notes for people to standard error.
+/// Prints notes to stderr.
 pub(super) fn warn(notes: &[String]) {
     for note in notes {
-        // If standard error is closed, the answer itself is not lost.
+        // A closed stderr must not prevent printing the result.
         let _ = writeln!(anstream::stderr(), "note: {}", printable(note));
     }
 }
 
-/// Prints a message of `sluice` to standard error. The command goes on if it cannot be written, as when a disk is full or
-/// the reader of a log has ended. (`eprintln!` would panic.)
+/// Prints a `sluice:` diagnostic to stderr. Unlike `eprintln!`, this ignores write errors such as a
+/// full disk or a closed log pipe.
 pub(super) fn tell(message: impl std::fmt::Display) {
-    // One write, so that lines of several programs do not mix.
+    // Use a single write so that output from concurrent processes does not interleave.
     let _ = std::io::stderr().write_all(format!("sluice: {message}\n").as_bytes());
 }
 
-/// Prints to standard output.
+/// Prints to stdout, ignoring a broken pipe.
 pub(super) fn print(text: &str) -> Result<(), CliError> {
     let mut out = anstream::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -121,7 +122,7 @@ pub(super) fn print(text: &str) -> Result<(), CliError> {
     }
 }
 
-/// The error for a failed write to standard output.
+/// Wraps a stdout write error.
 pub(super) fn unwritten(source: std::io::Error) -> CliError {
     CliError::Write {
         path: "standard output".to_owned(),
@@ -129,7 +130,7 @@ pub(super) fn unwritten(source: std::io::Error) -> CliError {
     }
 }
 
-/// Prints one line.
+/// Prints a line to stdout.
 pub(super) fn say(line: &str) -> Result<(), CliError> {
     print(&format!("{line}\n"))
 }

@@ -13,7 +13,7 @@ use crate::controller::translate;
 #[command(after_help = "\
 Examples:
   sluice pause matlab
-  sluice pause lock/production -n team     until `sluice resume lock/production -n team`")]
+  sluice pause lock/production -n team    # until `sluice resume lock/production -n team`")]
 pub(super) struct Pause {
     #[command(flatten)]
     named: Named,
@@ -49,7 +49,7 @@ async fn set(named: &Named, scope: &Scope, mode: &str) -> Result<(), CliError> {
         let verb = if mode == "Paused" { "pause" } else { "resume" };
         let family = anywhere(&family.target);
         return Err(CliError::Conflict(format!(
-            "{target} follows its family, and would be put back: `sluice {verb} {family}` does it for all its workers"
+            "{target} is managed by its family, which would revert the change; use `sluice {verb} {family}` to {verb} all of its workers"
         )));
     }
     let before = object.data["spec"]["mode"].as_str().unwrap_or("Active");
@@ -58,10 +58,10 @@ async fn set(named: &Named, scope: &Scope, mode: &str) -> Result<(), CliError> {
     let limit = translate::limit(target.kind, changed);
     let held = rows::held(&limit);
     let text = match (before == mode, mode) {
-        (true, "Paused") => format!("{target} was paused already"),
-        (true, _) => format!("{target} was active already"),
+        (true, "Paused") => format!("{target} is already paused"),
+        (true, _) => format!("{target} is already active"),
         (false, "Paused") => format!(
-            "{target} is paused: nothing more is granted, and what is held ({held}) is kept; `sluice resume {}` ends that",
+            "{target} is paused: no new requests are granted, and holders keep their slots ({held} held); to resume, run `sluice resume {}`",
             anywhere(&target)
         ),
         (false, _) => format!("{target} is active (was {before})"),
@@ -69,7 +69,7 @@ async fn set(named: &Named, scope: &Scope, mode: &str) -> Result<(), CliError> {
     output::say(&text)?;
     if mode == "Active" && limit.set_aside.is_some() {
         output::warn(&[format!(
-            "{target} is also quarantined and grants nothing; `sluice quarantine {} --end` ends that",
+            "{target} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
             anywhere(&target)
         )]);
     }

@@ -1,5 +1,7 @@
-//! The name of the command in its help. When it is called as `kubectl-sluice`, usage, help and examples say `kubectl
-//! sluice`. Tested below, and in `tests/it/cli`.
+//! kubectl plugin support.
+//!
+//! When the binary is invoked as `kubectl-sluice`, usage, help and examples read `kubectl sluice`.
+//! Also tested in `tests/it/cli`.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -11,25 +13,25 @@ use clap::{ArgMatches, Command, Error};
 use crate::cli::acquire;
 use crate::cli::complete;
 
-/// Name of the binary as a kubectl plugin.
+/// The binary name of the kubectl plugin.
 const PLUGIN: &str = "kubectl-sluice";
-/// What users of the plugin type.
+/// The command that plugin users type.
 const AS_PLUGIN: &str = "kubectl sluice";
 
-/// Flags of kubectl that this command does not have, and what there is instead.
+/// Unsupported kubectl flags, each with a suggested alternative.
 const OF_KUBECTL: [(&[&str], &str); 2] = [
     (
         &["-w", "--watch"],
-        "`sluice top` and `sluice ui` show changes as they happen",
+        "use `sluice top` or `sluice ui` to watch for changes",
     ),
     (
         &["--as", "--as-group", "--as-uid"],
-        "a user in the kubeconfig can have `as: NAME`; choose its context with --context",
+        "to impersonate, set `as: NAME` on a kubeconfig user and select its context with --context",
     ),
 ];
 
-/// Parses the arguments of the process by the description of the whole command. Returns that too, as the caller has called it. Ends
-/// the process if the arguments ask for help or the version, or are wrong.
+/// Parses the process arguments against `root`. Also returns the clap definition, adjusted to the
+/// name the binary was invoked under. Exits on `--help`, `--version` or invalid arguments.
 pub(super) fn matches(whole: Command) -> (Command, ArgMatches) {
     let called = std::env::args_os().next().unwrap_or_default();
     let command = command(&called, whole);
@@ -42,7 +44,8 @@ pub(super) fn matches(whole: Command) -> (Command, ArgMatches) {
     (command, matches)
 }
 
-/// Prints the completion of a word, if kubectl or a shell has called this binary for that.
+/// Handles a completion request from kubectl or a shell. Returns `false` if this invocation is not
+/// one.
 pub(super) fn completes(whole: impl Fn() -> Command) -> bool {
     let mut words = std::env::args_os().peekable();
     let called = words.next().unwrap_or_default();
@@ -51,12 +54,13 @@ pub(super) fn completes(whole: impl Fn() -> Command) -> bool {
         return false;
     }
     let words: Vec<String> = words.map(|it| it.to_string_lossy().into_owned()).collect();
-    // Without standard output there is no command line to complete.
+    // If stdout is closed, there is no command line to complete.
     let _ = complete::run(whole(), &words);
     true
 }
 
-/// The error with a hint, if it is about a flag of kubectl. clap would propose a flag that is spelled alike.
+/// Adds a hint to an error about an unsupported kubectl flag, replacing clap's suggestion of a
+/// similarly spelled flag.
 fn advised(mut error: Error) -> Error {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else {
         return error;
@@ -71,7 +75,7 @@ fn advised(mut error: Error) -> Error {
     error
 }
 
-/// The description of the command, with the name that the caller has used.
+/// Adjusts the clap definition to the name the binary was invoked under.
 fn command(called: &OsStr, whole: Command) -> Command {
     let name = Path::new(called).file_stem().unwrap_or_default();
     if name == PLUGIN {
@@ -81,7 +85,7 @@ fn command(called: &OsStr, whole: Command) -> Command {
     }
 }
 
-/// The same command with the plugin's name in its examples.
+/// Recursively rewrites the examples to use `kubectl sluice`.
 fn renamed(mut command: Command) -> Command {
     if let Some(text) = command.get_after_help() {
         let text = in_examples(&text.to_string());
@@ -155,16 +159,13 @@ mod tests {
         command(OsStr::new(PLUGIN), Arguments::command()).debug_assert();
     }
 
-    /// Each command for users has a description and examples.
+    /// Every visible command has a description and examples.
     #[test]
     fn every_command_has_examples() {
         fn look(command: &Command, path: &str) {
             for it in command.get_subcommands().filter(|it| !it.is_hide_set()) {
                 let path = format!("{path} {}", it.get_name());
-                assert!(
-                    it.get_about().is_some(),
-                    "{path} does not say what it is for"
-                );
+                assert!(it.get_about().is_some(), "{path} has no description");
                 if it.has_subcommands() {
                     look(it, &path);
                 } else {

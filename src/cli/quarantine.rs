@@ -1,8 +1,11 @@
-//! `sluice quarantine`: puts limits and locks in quarantine, and ends the quarantine. It is for the hours after a
-//! restore of etcd that no controller has seen, and for operators who want a limit to grant nothing.
+//! `sluice quarantine`: quarantines limits and locks, or lifts the quarantine.
 //!
-//! The command writes one annotation. The controller does the rest, even if it starts later. `--end` waits until a
-//! controller has seen the quarantine: if it ended unseen, running pods would not be counted again.
+//! Intended for the hours after an etcd restore that no controller observed, and for operators who
+//! want a limit to stop granting.
+//!
+//! The command only writes an annotation; the controller does the rest, even if it starts later.
+//! `--end` first waits for a controller to observe the quarantine, because running pods would
+//! otherwise not be recounted.
 
 use std::time::Instant;
 
@@ -20,7 +23,7 @@ use crate::cli::refusal;
 use crate::cli::until;
 use crate::ledger::LimitKey;
 
-/// Most objects named on the command line.
+/// Maximum number of objects on the command line.
 const NAMED_MAX: usize = 1_000;
 
 /// Arguments of `sluice quarantine`.
@@ -28,26 +31,26 @@ const NAMED_MAX: usize = 1_000;
 #[command(group(clap::ArgGroup::new("which").required(true).args(["objects", "all"])))]
 #[command(after_help = "\
 Examples:
-  sluice quarantine --all --reason 'etcd restored'      before the controllers start after a restore
-  sluice quarantine --all --end                         when every node has settled
-  sluice quarantine -n team matlab lock/production      one limit and one lock")]
+  sluice quarantine --all --reason 'etcd restored'    # after a restore, before controllers start
+  sluice quarantine --all --end                       # once every node has settled
+  sluice quarantine -n team matlab lock/production    # one limit and one lock")]
 pub(super) struct Arguments {
-    /// Limits and locks: matlab, build:worker-1, licences/ansys, lock/production.
+    /// Limits and locks, such as matlab, build:worker-1, licences/ansys or lock/production.
     #[arg(value_name = "KEY")]
     objects: Vec<String>,
-    /// Every limit and lock of the cluster, or of the namespace.
+    /// Select every limit and lock in the cluster, or in the given namespace.
     #[arg(long)]
     all: bool,
-    /// Namespace. By default that of the kubeconfig's context, or all with --all.
+    /// Namespace. Defaults to that of the kubeconfig context, or to all namespaces with --all.
     #[arg(short, long)]
     namespace: Option<Namespace>,
-    /// Ends the quarantine: running pods are counted, then slots are granted again.
+    /// Lift the quarantine: recount running pods, then resume granting slots.
     #[arg(long)]
     end: bool,
-    /// Seconds that --end waits until a controller has seen the quarantine.
+    /// Seconds that --end waits for a controller to observe the quarantine.
     #[arg(long, default_value_t = 60, requires = "end")]
     wait_seconds: u64,
-    /// Reason, shown in the limit's conditions.
+    /// Reason to display in the limit's conditions.
     #[arg(long, default_value = "sluice quarantine", conflicts_with = "end")]
     reason: String,
     #[command(flatten)]
@@ -58,7 +61,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
     let found = find(&client, &arguments).await?;
     if found.is_empty() {
-        return output::say("there are no limits and no locks");
+        return output::say("no limits or locks found");
     }
     let (mut changed, mut rest, mut failed) = (0_usize, 0_usize, 0_usize);
     let deadline = until::deadline(arguments.wait_seconds);
@@ -83,21 +86,21 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     let changed = counted(changed, "object");
     output::say(&match arguments.end {
-        true => format!("{changed} taken out of quarantine, {rest} not in it"),
+        true => format!("{changed} released from quarantine, {rest} not quarantined"),
         false => format!(
-            "{changed} put in quarantine, {rest} already there; nothing is granted until you run the same command with --end"
+            "{changed} quarantined, {rest} already quarantined; nothing is granted until you run the same command with --end"
         ),
     })?;
     if failed > 0 {
         return Err(CliError::Unfinished(format!(
-            "{failed} of {} are unchanged; the lines above say why. Run the command again",
+            "failed to update {failed} of {}; see the errors above, then run the command again",
             found.len()
         )));
     }
     Ok(())
 }
 
-/// The limits and locks that the arguments name.
+/// Fetches the limits and locks selected by the arguments.
 async fn find(
     client: &Client,
     arguments: &Arguments,
@@ -120,14 +123,14 @@ async fn find(
     }
     if arguments.objects.len() > NAMED_MAX {
         return Err(CliError::Usage(format!(
-            "more than {NAMED_MAX} objects are named; use --all, or name fewer"
+            "more than {NAMED_MAX} objects specified; use --all, or specify fewer"
         )));
     }
     let namespace = namespace.unwrap_or_else(|| client.default_namespace());
     for named in &arguments.objects {
         let key = target::parse(named, false, namespace)?;
         let object = limits::api(client, &key).get(key.name.as_str()).await;
-        let object = object.map_err(|source| failed(format!("{key} cannot be read"), source))?;
+        let object = object.map_err(|source| failed(format!("failed to read {key}"), source))?;
         found.push((key, object));
     }
     Ok(found)
@@ -138,7 +141,8 @@ fn is_set_aside(object: &DynamicObject) -> bool {
     annotations.is_some_and(|it| it.contains_key(names::QUARANTINE))
 }
 
-/// Whether a controller has seen the quarantine: the status has the condition, and is not fenced.
+/// Returns `true` if a controller has observed the quarantine: the status has the condition and is
+/// not fenced.
 fn is_seen(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
@@ -148,7 +152,7 @@ fn is_seen(object: &DynamicObject) -> bool {
     conditions.any(is_it) && status["fenced"] != true
 }
 
-/// Puts an object in quarantine. Returns whether that has changed the object.
+/// Quarantines an object. Returns `true` if the object was changed.
 async fn begin(
     client: &Client,
     key: &LimitKey,
@@ -161,7 +165,8 @@ async fn begin(
     annotate(client, key, object, Some(reason)).await
 }
 
-/// Ends the quarantine of an object once a controller has seen it. Returns whether the object was in quarantine.
+/// Lifts the quarantine once a controller has observed it. Returns `true` if the object was
+/// quarantined.
 async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool, String> {
     let api = limits::api(client, key);
     let seen = until::seen(deadline, async || {
@@ -176,7 +181,7 @@ async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool,
         Some(Some(object)) => annotate(client, key, &object, None).await,
         Some(None) => Ok(false),
         None => Err(
-            "no controller has seen this quarantine yet (its condition Quarantined is not True with reason SetAside); is one running? If it ended now, running pods would not be counted again"
+            "no controller has observed this quarantine yet (condition Quarantined is not True with reason SetAside), so lifting it now would skip the recount of running pods; check that a controller is running"
                 .to_owned(),
         ),
     }

@@ -1,4 +1,4 @@
-//! `sluice rate-limit`: takes slots from a limit whose slots come back with time. It holds nothing.
+//! `sluice rate-limit`: consumes slots from a rate limit. Nothing is held afterwards.
 
 use crate::api::key::Key;
 use crate::api::request::{Amount, MAX_WEIGHT, Mention};
@@ -19,28 +19,30 @@ Examples:
   sluice rate-limit api --slots 5 --timeout 30s
   while sluice rate-limit mails --timeout 0; do ./send-one.sh; done
 
-The limit needs spec.decay (`sluice create api --slots 10 --decay 2/1s`); without it the request is refused.
+The limit must have spec.decay (`sluice create api --slots 10 --decay 2/1s`), or the request is
+rejected.
 
 {}", exit::HELP_WITHOUT_COMMAND))]
 pub(super) struct Arguments {
     #[command(flatten)]
     named: Named,
-    /// How many slots to take.
+    /// Number of slots to consume.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_WEIGHT)))]
     slots: u32,
-    /// Longest time to wait, such as 90s. 0 tries once. Without it, there is no limit.
+    /// Maximum time to wait, such as 90s. Use 0 to try once. If omitted, wait indefinitely.
     #[arg(long, value_name = "TIME")]
     timeout: Option<String>,
-    /// Worker whose slots to take, for limits with perWorker.
+    /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
-    /// Priority in the queue; higher goes first. The operator can allow values above 0.
+    /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
-    /// What to do if the limit does not exist.
+    /// Action to take if the limit does not exist.
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     if_missing: ask::IfMissing,
-    /// Prints nothing while it waits, or if it waits in vain: the exit code says that.
+    /// Do not print progress, or an error if the slots are not granted in time; check the exit code
+    /// instead.
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -49,12 +51,12 @@ pub(super) struct Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let mut signals = Signals::listen()?;
-    // Report an invalid key before a server is asked.
+    // Validate the key before contacting the server.
     arguments.named.target("")?;
     let backend = Backend::open(&arguments.scope, None, warnings::print).await?;
     let target = arguments.named.target(backend.namespace())?;
     if target.kind == LimitKind::Lock {
-        let why = format!("{target} is a lock: only limits have rates");
+        let why = format!("{target} is a lock; only limits can have a rate");
         return Err(CliError::Usage(why));
     }
     let key = Key::from_object_name(target.name.as_str());

@@ -1,48 +1,51 @@
-//! The error of an API server as a sentence, with a remedy. Pure; tested below.
+//! Formats API server errors, adding a suggested fix where one is known.
 
 use std::error::Error;
 
 use crate::api::names;
 
-/// What the server said, or why it could not be reached.
+/// Returns the server's error message, or the reason the server was unreachable.
 pub(super) fn said(error: &kube::Error) -> String {
     let status = match error {
         kube::Error::Api(status) => status,
-        // kube's own text for this error does not help people, so show only the cause.
+        // kube's wrapper adds nothing useful to this error, so report only the cause.
         kube::Error::Service(cause) => return chain(cause.as_ref()),
         _ => return chain(error),
     };
     let message = if status.message.is_empty() {
-        format!("the server answered {} {}", status.code, status.reason)
+        format!(
+            "the server responded with {} {}",
+            status.code, status.reason
+        )
     } else {
         status.message.clone()
     };
     let remedy = match status.code {
-        401 => "; log in again, or choose another --context",
+        401 => "; log in again, or select another context with --context",
         403 if message.contains("ValidatingAdmissionPolicy") => "",
         403 if !message.contains(names::GROUP) => {
             "; ask a cluster administrator for this permission"
         }
         403 => {
-            "; a cluster administrator can give you the role sluice-viewer (to read) or sluice-admin (to change)"
+            "; ask a cluster administrator for the sluice-viewer role (to read) or the sluice-admin role (to modify)"
         }
-        // The second is the answer about a group of which nothing is installed.
+        // The second form is returned when the whole API group is missing.
         404 if message.contains("could not find the requested resource")
             || message.contains("404 page not found") =>
         {
-            "; Sluice's CRDs are not installed on this cluster, or --context names another one"
+            "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster"
         }
-        // The message names the missing namespace.
+        // The message already names the missing namespace.
         404 if message.starts_with("namespaces ") => {
-            "; what stands before a / in a key is a namespace: in a name write - instead"
+            "; the part of a key before / is a namespace, so within a name use - instead"
         }
-        409 => "; it was changed at the same time: check it, then run the command again",
+        409 => "; the object was modified concurrently: check it, then run the command again",
         _ => "",
     };
     format!("{message}{remedy}")
 }
 
-/// An error and its causes, without repetitions.
+/// Formats an error and its sources, skipping duplicates.
 fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -84,13 +87,13 @@ mod tests {
             (
                 404,
                 "namespaces \"deploy-feature\" not found",
-                "write - instead",
+                "use - instead",
             ),
             (409, "the object has been modified", "run the command again"),
         ] {
             let text = said(&api(code, message));
             assert!(text.starts_with(message) && text.contains(remedy), "{text}");
         }
-        assert_eq!(said(&api(500, "")), "the server answered 500 R");
+        assert_eq!(said(&api(500, "")), "the server responded with 500 R");
     }
 }

@@ -1,10 +1,11 @@
-//! `sluice release`: frees the slots of a holder whose end is not proven, because an operator says so, and records
-//! that. It can also release the caller's own claim ([`claim`]).
+//! `sluice release`: force-releases a holder whose termination is unconfirmed, or releases the
+//! caller's own claim ([`claim`]).
 //!
-//! The command writes one annotation, and the controller acts on it. Before that, an event records who asked, and why;
-//! without this event nothing is released. While a uid is in the annotation, the controller does not count that holder
-//! again. The uid is removed once the lease is gone and the holder has ended. It stays as long as the holder may run.
-//! Running the command again finishes an incomplete release.
+//! A forced release first records an audit event with the user and the reason, and fails if it
+//! cannot. It then adds the holder's uid to an annotation, which the controller acts on. The
+//! controller does not recount a holder while its uid is listed, so the uid is only removed once
+//! the lease is gone and the holder has terminated. Rerunning the command completes an interrupted
+//! release.
 
 mod annotation;
 mod claim;
@@ -29,40 +30,44 @@ use crate::ledger::{Amount, End, HolderKind, Lease, LimitKey, LimitObject, Name,
 use annotation::annotate;
 use record::record;
 
-/// Longest reason, in characters. The server limits the length of an event's note.
+/// Maximum length of the reason, in characters. The API server limits the length of an event's
+/// note.
 const REASON_CHARS_MAX: usize = 500;
 
 /// Arguments of `sluice release`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sluice release claim/nightly-import                  releases a claim of yours
-  sluice release --claim \"$claim\"                      the same, for what `sluice acquire` has printed
+  sluice release claim/nightly-import    # release your own claim
+  sluice release --claim \"$claim\"        # release the claim that `sluice acquire` printed
   sluice release matlab --holder render-2whwv --force --reason 'node was scrapped'
   sluice release matlab --holder claim/nightly-import --force --reason 'its host is gone'
   sluice release lock/production -n team --holder 6f1c2c9e-6a3d-4d4e-9a55-1c6f3f0a7b11 --force --reason 'ticket 4711'
 
-With --holder, the next pod in the queue may start at once. Sluice does not stop the old holder if it still
-runs (`sluice run` stops its command). Fencing tokens tell the two apart. While the old holder may still run, its uid
-stays in the annotation sluice.dev/release of the limit. It does no harm there, and may stay for good.")]
+With --holder, the next pod in the queue may start immediately. Sluice does not stop the old holder
+if it is still running (although `sluice run` stops its command); use fencing tokens to tell the two
+apart. While the old holder might still be running, its uid stays in the limit's sluice.dev/release
+annotation. It is harmless there, and can stay indefinitely.")]
 pub(super) struct Arguments {
-    /// A claim of yours: claim/NAME. Or the limit or lock that --holder holds: matlab, build:worker-1, lock/production.
+    /// Your own claim (claim/NAME), or the limit or lock that --holder holds, such as matlab,
+    /// build:worker-1 or lock/production.
     #[arg(value_name = "claim/NAME|KEY", required_unless_present = "claim")]
     key: Option<String>,
-    /// KEY names a lock, as if it began with lock/.
+    /// Treat KEY as a lock, as if it started with lock/.
     #[arg(long, requires = "key")]
     lock: bool,
-    /// Claim of yours to release. Does nothing in a script that only inherited the name from the script that holds it.
+    /// Name of your own claim to release. Has no effect in a script that only inherited the name
+    /// from the script that holds the claim.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["key", "holder", "force", "reason"])]
     claim: Option<String>,
-    /// Name or uid of the holder: NAME, pod/NAME, claim/NAME or job/NAME; NAMESPACE/NAME where several namespaces have one of
-    /// that name.
+    /// Name or uid of the holder: NAME, pod/NAME, claim/NAME or job/NAME. Use NAMESPACE/NAME if the
+    /// name occurs in several namespaces.
     #[arg(long, value_name = "POD|CLAIM|UID", requires = "reason", value_parser = NonEmptyStringValueParser::new())]
     holder: Option<String>,
-    /// Releases the slots even though the pod may still be running.
+    /// Release the slots even though the holder may still be running.
     #[arg(long)]
     force: bool,
-    /// Reason, recorded in an event.
+    /// Reason to record in an event.
     #[arg(long, value_name = "TEXT", requires = "holder")]
     reason: Option<String>,
     /// Seconds to wait for a controller to act.
@@ -72,14 +77,14 @@ pub(super) struct Arguments {
     scope: Scope,
 }
 
-/// The holder whose slots are released.
+/// The holder to release.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Holder {
     kind: HolderKind,
     uid: Uid,
     namespace: Name,
     name: Name,
-    /// `2 slots since …`. `None` if the lease is already gone.
+    /// Description of the lease, such as `2 slots since …`. `None` if the lease is already gone.
     holds: Option<String>,
 }
 
@@ -96,7 +101,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         if arguments.claim.is_some() && owner::is_inherited(&name) {
             let name: &str = &name;
             output::warn(&[format!(
-                "this script only inherited claim {name} from the process that started it, so nothing is released; to release it anyway, run `sluice release claim/{name}`"
+                "nothing was released: this script only inherited claim {name} from the process that started it; to release it anyway, run `sluice release claim/{name}`"
             )]);
             return Ok(());
         }
@@ -107,7 +112,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let reason = arguments.reason.as_deref().unwrap_or_default().trim();
     if reason.is_empty() || reason.chars().count() > REASON_CHARS_MAX {
         return Err(CliError::Usage(format!(
-            "--reason: write 1 to {REASON_CHARS_MAX} characters"
+            "--reason: expected 1 to {REASON_CHARS_MAX} characters"
         )));
     }
     let object = limits::get(&server, &target).await?;
@@ -122,17 +127,17 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         annotate(&server, &target, &limit.uid, &holder.uid, true).await?;
         wait(&server, &target, &limit.uid, &holder, deadline).await?;
         let text = format!(
-            "{target}: the slots of {holder} are free; the event ReleaseRequested says why"
+            "{target}: the slots of {holder} are free; the reason is recorded in a ReleaseRequested event"
         );
         output::say(&text)?;
     } else {
-        output::say(&format!("{target}: {holder} holds nothing any more"))?;
+        output::say(&format!("{target}: {holder} no longer holds any slots"))?;
     }
     tidy(&server, &target, &limit.uid, &holder).await
 }
 
 impl Arguments {
-    /// The name of the caller's own claim, if the arguments name one to release.
+    /// Returns the name of the caller's own claim, if the arguments request its release.
     fn own_claim(&self) -> Result<Option<ObjectName>, CliError> {
         let key = self.key.as_deref().unwrap_or_default();
         match request::spelled(key) {
@@ -145,17 +150,17 @@ impl Arguments {
                 Err(CliError::Usage(instead::free(&target)))
             }
             _ => Err(CliError::Usage(format!(
-                "{key}: to release a claim of yours write `sluice release claim/{key}`; to take slots from a holder add --holder, --reason and --force"
+                "{key}: to release your own claim, run `sluice release claim/{key}`; to force-release a holder, add --holder, --reason and --force"
             ))),
         }
     }
 }
 
-/// Reads the name of a claim, with or without its kind.
+/// Parses a claim name, with or without the kind prefix.
 fn named(said: &str) -> Result<ObjectName, CliError> {
     let name = request::spelled(said).map_or(said, |(_, name)| name);
     let name = name.parse::<ObjectName>();
-    name.map_err(|why| CliError::Usage(format!("{said:?} is not the name of a claim: {why}")))
+    name.map_err(|why| CliError::Usage(format!("invalid claim name {said:?}: {why}")))
 }
 
 impl std::fmt::Display for Holder {
@@ -170,7 +175,7 @@ impl std::fmt::Display for Holder {
     }
 }
 
-/// Finds the holder with this name or uid.
+/// Finds a holder by name or uid.
 fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, CliError> {
     let (kind, name) = match request::spelled(said) {
         Some((Some(kind), name)) => (Some(kind), name),
@@ -196,11 +201,11 @@ fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, Cl
             holds: None,
         }),
         [] => Err(CliError::Missing(format!(
-            "{said} is not a holder of {target}; `sluice holders {}` lists the holders",
+            "{said} is not a holder of {target}; use `sluice holders {}` to list the holders",
             anywhere(target)
         ))),
         several => Err(CliError::Usage(format!(
-            "several holders of {target} are called {said}: {}. Name one by its uid",
+            "several holders of {target} are named {said}: {}; specify one by uid",
             several
                 .iter()
                 .map(ToString::to_string)
@@ -231,11 +236,11 @@ async fn unforced(server: &Server, target: &LimitKey, holder: &Holder) -> String
     let phase = match facts.get(&holder.uid) {
         Some(Some(read)) => read.phase.as_str(),
         Some(None) => "Gone",
-        None => "not known",
+        None => "unknown",
     };
-    let holds = holder.holds.as_deref().unwrap_or("nothing any more");
+    let holds = holder.holds.as_deref().unwrap_or("no slots");
     format!(
-        "nothing was released: {holder} holds {holds} of {target}, and its phase is {phase}. After a release, the next holder may start while this one is still running. If you are sure, add --force"
+        "nothing was released: {holder} holds {holds} of {target}, and its phase is {phase}. After a release, the next holder may start while this one is still running. To release it anyway, add --force"
     )
 }
 
@@ -244,7 +249,7 @@ fn same(target: &LimitKey, uid: &Uid, object: &DynamicObject) -> Result<(), CliE
         return Ok(());
     }
     Err(CliError::Unfinished(format!(
-        "{target} was deleted and created again meanwhile; look at `sluice holders {}` before you go on",
+        "{target} was deleted and recreated during the release; check `sluice holders {}` before you continue",
         anywhere(target)
     )))
 }
@@ -266,7 +271,7 @@ async fn wait(
     });
     free.await?.ok_or_else(|| {
         CliError::Unfinished(format!(
-            "{target}: {holder} still has its slots, because no controller has acted on the annotation {annotation} yet. `kubectl annotate {}/{} -n {} {annotation}-` cancels the release",
+            "{target}: {holder} still has its slots, because no controller has processed the {annotation} annotation yet. To cancel the release, run `kubectl annotate {}/{} -n {} {annotation}-`",
             kind::short(target.kind),
             target.name,
             target.namespace,
@@ -275,7 +280,7 @@ async fn wait(
     })
 }
 
-/// Removes the uid from the annotation, unless the holder could then be counted again.
+/// Removes the uid from the annotation, unless the holder could then be recounted.
 async fn tidy(
     server: &Server,
     target: &LimitKey,
@@ -287,10 +292,10 @@ async fn tidy(
         name => {
             let api = request::api(&server.client, holder.kind, Some(holder.namespace.as_str()));
             match api.get_opt(name).await {
-                Err(_) => Some("may not be read"),
+                Err(_) => Some("could not be read"),
                 Ok(found) => found
                     .is_some_and(|it| counts(holder.kind, &it, &holder.uid))
-                    .then_some("has not ended"),
+                    .then_some("has not terminated"),
             }
         }
     };
@@ -298,7 +303,7 @@ async fn tidy(
         return annotate(server, target, limit_uid, &holder.uid, false).await;
     };
     output::say(&format!(
-        "the {word} {why}. Its uid stays in the annotation {}, because the {word} would be counted again without it. It does no harm there. When the {word} has ended, you can remove it with `sluice release {} --holder {} --force --reason …`",
+        "the {word} {why}. Its uid stays in the {} annotation, where it is harmless, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
         names::RELEASE,
         anywhere(target),
         holder.uid,
@@ -306,8 +311,8 @@ async fn tidy(
     ))
 }
 
-/// Whether a controller could count this object again: it has this uid, and its end is not proven by the controller's
-/// own rules. An object that cannot be parsed could be counted again too.
+/// Returns `true` if a controller could recount `object`: it has this uid, and its termination is
+/// unconfirmed by the controller's rules. An unparsable object is assumed to be recountable.
 fn counts(kind: HolderKind, object: &DynamicObject, uid: &Uid) -> bool {
     request::read(kind, object).map_or(true, |read| {
         read.view.uid == *uid && read.view.end() != End::Confirmed
@@ -350,7 +355,7 @@ mod tests {
         assert!(error.contains("several holders"), "{error}");
     }
 
-    /// A holder can be counted again as long as its end is not proven to the controller.
+    /// A holder can be recounted until the controller has confirmed its termination.
     #[test]
     fn a_holder_whose_end_is_not_proven_could_be_counted_again() {
         let uid: Uid = "uid-a".into();
@@ -371,7 +376,7 @@ mod tests {
         assert!(is(&pod(json!({"phase": "Running"}), Some("n"))));
         assert!(is(&pod(unproven.clone(), Some("n"))));
         assert!(!is(&pod(proven, Some("n"))));
-        // This pod never had a node, so none of its containers ever ran.
+        // The pod was never scheduled, so none of its containers ran.
         assert!(!is(&pod(unproven, None)));
         let mut leaving = pod(json!({"phase": "Pending"}), None);
         leaving.metadata.deletion_timestamp =

@@ -1,7 +1,8 @@
-//! `sluice report`: tells a limit how many of its slots are used outside Sluice, as an annotation that the controller reads.
+//! `sluice report`: reports how many slots of a limit are in use outside Sluice.
 //!
-//! A script lists who uses something. What holders of the limit use is taken off ([`uses`]), and the rest is written. An old
-//! report counts until the next one, so a failure changes nothing.
+//! A user-supplied script lists all usage of the resource. Usage by the limit's own holders is
+//! subtracted ([`uses`]), and the remainder is written to an annotation that the controller reads.
+//! A report stays in effect until the next one, so a failed run changes nothing.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -22,30 +23,31 @@ mod holders;
 mod script;
 mod uses;
 
-/// An unchanged number is written again after this time, so that the report does not look out of date.
+/// Interval at which an unchanged count is rewritten, so that the report does not appear stale.
 const WRITE_EVERY: Duration = Duration::from_secs(60);
-/// Shortest pause between two counts.
+/// Minimum value of `--every`.
 const COUNT_EVERY_MIN: Duration = Duration::from_secs(1);
 
 /// Arguments of `sluice report`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-CMD prints a line for each use: the name or address of who uses it, and how many, if more than one.
+CMD must print one line per use: the consumer's name or address, followed by a count if it is more
+than one.
 
 Examples:
   sluice report licences/matlab --every 30s -- flexlm-users 27000@flex MATLAB
-  sluice report database -- postgres-users      reports once
+  sluice report database -- postgres-users    # report once
 
-Exit codes: 0, 1 (nothing was reported), 2 (wrong arguments).")]
+Exit code: 0 on success, 1 if nothing was reported, 2 for invalid arguments.")]
 pub(super) struct Arguments {
     #[command(flatten)]
     named: Named,
-    /// Reports again and again, with this pause, such as 30s. Without it, it reports once.
+    /// Interval between reports, such as 30s. If omitted, report once and exit.
     #[arg(long, value_name = "TIME")]
     every: Option<String>,
     #[command(flatten)]
     scope: Scope,
-    /// Command that lists the uses, and its arguments.
+    /// Command that lists current usage, and its arguments.
     #[arg(
         value_name = "CMD",
         required = true,
@@ -55,7 +57,7 @@ pub(super) struct Arguments {
     command: Vec<OsString>,
 }
 
-/// What was last reported.
+/// The result of one count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Count {
     outside: Units,
@@ -77,7 +79,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             }
             Ok(_) => {}
             Err(error) => output::tell(format_args!(
-                "{error}; the last report of {target} still counts"
+                "{error}; the last report for {target} remains in effect"
             )),
         }
     }
@@ -87,7 +89,7 @@ fn pause(text: &str) -> Result<Duration, CliError> {
     let wrong = |why: String| CliError::Usage(format!("--every {text}: {why}"));
     let every = parse_duration(text).map_err(|why| wrong(why.to_string()))?;
     if every < COUNT_EVERY_MIN {
-        return Err(wrong("the shortest pause is 1s".to_owned()));
+        return Err(wrong("the minimum interval is 1s".to_owned()));
     }
     Ok(every)
 }
@@ -99,7 +101,7 @@ fn tell(target: &LimitKey, count: Count) -> Result<(), CliError> {
     ))
 }
 
-/// Counts once, and writes the number if that is needed.
+/// Counts usage once and updates the annotation if needed.
 async fn report(
     server: &Server,
     target: &LimitKey,
@@ -109,7 +111,8 @@ async fn report(
     may_have_outside(target, &object)?;
     let counted_at = Timestamp::now();
     let uses = script::run(command).await?;
-    // Holders are read after the script has run: a pod that began meanwhile may be among the uses.
+    // Read the holders after the script has run, since its output may include a pod that started in
+    // the meantime.
     let object = limits::get(server, target).await?;
     let holders = holders::read(server, &translate::limit(target.kind, object.clone())).await?;
     let all = uses.iter().map(|it| it.number);
@@ -125,21 +128,22 @@ async fn report(
     })
 }
 
-/// Refuses what has no slots that could be used elsewhere.
+/// Fails if `target` has no slots that could be used externally.
 fn may_have_outside(target: &LimitKey, object: &DynamicObject) -> Result<(), CliError> {
     let why = if target.kind == LimitKind::Lock {
         "is a lock, and locks have no slots"
     } else if limits::is_family(object) {
-        "is a family: name the limit of a worker, as in build:worker-1"
+        "is a per-worker limit; specify a worker, such as build:worker-1"
     } else if object.data["spec"]["decay"].is_object() {
-        "is a rate limit, and its slots are not held"
+        "is a rate limit, so its slots cannot be held"
     } else {
         return Ok(());
     };
     Err(CliError::Usage(format!("{target} {why}")))
 }
 
-/// Whether the limit shows another number, or an old one. Some commands drop the annotation, such as `kubectl replace`.
+/// Returns `true` if the annotation is missing, stale or has a different count. Commands such as
+/// `kubectl replace` drop the annotation.
 fn is_due(object: &DynamicObject, outside: Units, now: Timestamp) -> bool {
     let annotations = object.metadata.annotations.as_ref();
     let shown = annotations.and_then(|it| it.get(names::OUTSIDE)?.split_once(' '));

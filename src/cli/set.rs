@@ -1,4 +1,5 @@
-//! `sluice set`: changes a limit. If a limit gets fewer slots, its holders keep theirs, and the output says so.
+//! `sluice set`: updates a limit. Shrinking a limit does not affect current holders, which the
+//! output points out.
 
 use kube::api::DynamicObject;
 use serde_json::json;
@@ -9,7 +10,7 @@ use crate::cli::output;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind};
 
-/// Most slots of a limit.
+/// Maximum number of slots of a limit.
 const SLOTS_MAX: i32 = 1_000_000;
 
 /// Arguments of `sluice set`.
@@ -21,7 +22,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// Changes how many slots a limit has.
+    /// Set the number of slots of a limit.
     Slots(Slots),
 }
 
@@ -30,8 +31,8 @@ enum What {
 #[command(after_help = "\
 Examples:
   sluice set slots matlab 8
-  sluice set slots build:worker-1 4       slots of one worker of a family
-  sluice set slots matlab 0 -n team       grants nothing more; holders keep their slots")]
+  sluice set slots build:worker-1 4    # one worker of a per-worker limit
+  sluice set slots matlab 0 -n team    # stop granting; holders keep their slots")]
 struct Slots {
     #[command(flatten)]
     named: Named,
@@ -42,13 +43,13 @@ struct Slots {
     scope: Scope,
 }
 
-/// Reads the new number of slots. A sign is refused, because `+5` could mean 5 more.
+/// Parses the new slot count. A sign is rejected, because `+5` could mean five more.
 fn whole(text: &str) -> Result<i32, String> {
     let number = text.parse().ok().filter(|it| (0..=SLOTS_MAX).contains(it));
     if text.starts_with(['+', '-']) {
-        return Err("write how many slots there are to be, without a sign".to_owned());
+        return Err("expected the new total number of slots, without a sign".to_owned());
     }
-    number.ok_or_else(|| format!("write a whole number from 0 to {SLOTS_MAX}"))
+    number.ok_or_else(|| format!("expected an integer from 0 to {SLOTS_MAX}"))
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -56,7 +57,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     if target.kind == LimitKind::Lock {
         return Err(CliError::Usage(format!(
-            "{target} is a lock: it has no slots. A limit is named without lock/"
+            "{target} is a lock and has no slots; to specify a limit, omit lock/"
         )));
     }
     slots(&server, &target, arguments.slots).await
@@ -70,7 +71,7 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
         limits::merge(server, &family.target, &family.object, patch).await?;
         let slots = counted(slots);
         return output::say(&format!(
-            "worker {worker} of {} has {slots} of its own now (spec.perWorker.overrides)",
+            "worker {worker} of {} now has {slots} (spec.perWorker.overrides)",
             family.target
         ));
     }
@@ -83,18 +84,18 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
     output::say(&said(target, &changed, before, slots))
 }
 
-/// The message after a change: the new number of slots, and what it means for holders.
+/// Describes the new slot count and its effect on current holders.
 fn said(target: &LimitKey, changed: &DynamicObject, before: Option<i64>, slots: i32) -> String {
     let held = rows::held(&translate::limit(target.kind, changed.clone()));
     let was = before.map_or_else(String::new, |before| format!(" (was {before})"));
-    let mut text = format!("{target} has {} now{was}", counted(slots));
+    let mut text = format!("{target} now has {}{was}", counted(slots));
     if held > u64::try_from(slots).unwrap_or(0) {
         text.push_str(&format!(
-            "; {held} are held; nothing new is granted until they fit"
+            "; usage is {held}, so no new requests are granted until it fits the limit"
         ));
     }
     if limits::is_family(changed) {
-        text.push_str("; so has each worker without an override");
+        text.push_str("; this applies to each worker without an override");
     }
     text
 }
@@ -129,12 +130,12 @@ mod tests {
         let object = samples::limit("gpu", json!({"slots": 2}), &[("a", 1), ("b", 2)]);
         assert_eq!(
             said(&target, &object, Some(5), 2),
-            "limit team/gpu has 2 slots now (was 5); 3 are held; nothing new is granted until they fit"
+            "limit team/gpu now has 2 slots (was 5); usage is 3, so no new requests are granted until it fits the limit"
         );
         let object = samples::limit("gpu", json!({"slots": 8}), &[("a", 1)]);
         assert_eq!(
             said(&target, &object, Some(2), 8),
-            "limit team/gpu has 8 slots now (was 2)"
+            "limit team/gpu now has 8 slots (was 2)"
         );
     }
 }

@@ -1,13 +1,14 @@
-//! Tables as kubectl prints them, with three spaces between columns, and lines that fit a terminal. Text of users
-//! cannot control the terminal. Pure; tested below.
+//! kubectl-style tables and terminal-safe text.
+//!
+//! User-supplied text is escaped, so it cannot inject terminal control sequences.
 
 use anstyle::{AnsiColor, Style};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
-/// Spaces between two columns.
+/// Number of spaces between columns.
 const GAP: usize = 3;
 
-/// The meaning of a cell. A terminal shows it as a colour.
+/// The semantic style of a cell, displayed as a colour on terminals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Tone {
     #[default]
@@ -18,7 +19,7 @@ pub(super) enum Tone {
     Faint,
 }
 
-/// A piece of text.
+/// A table cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Cell {
     text: String,
@@ -40,7 +41,8 @@ impl Cell {
     }
 }
 
-/// Text with the escape sequences of its tone. They are removed at output, unless that is a terminal.
+/// Wraps `text` in the escape sequences for `tone`. They are stripped when the output is not a
+/// terminal.
 pub(super) fn painted(text: &str, tone: Tone) -> String {
     let style = match tone {
         Tone::Plain => return text.to_owned(),
@@ -52,7 +54,7 @@ pub(super) fn painted(text: &str, tone: Tone) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Cuts text to a line of this many columns. `…` stands for the part that is left out.
+/// Truncates `text` to `columns` columns, marking the cut with `…`.
 pub(super) fn fitted(text: &str, columns: usize) -> String {
     let text = printable(text);
     if text.width() <= columns {
@@ -69,8 +71,8 @@ pub(super) fn fitted(text: &str, columns: usize) -> String {
     line
 }
 
-/// Makes text of other users safe for a terminal. Escape sequences, line breaks, invisible characters, and characters
-/// that change the direction of text are shown as codes.
+/// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
+/// characters and bidirectional formatting characters.
 pub(super) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
@@ -82,25 +84,26 @@ pub(super) fn printable(text: &str) -> String {
     shown
 }
 
-/// Whether a terminal acts on a character: control characters, separators of lines and paragraphs, and characters that
-/// change the direction of text.
+/// Returns `true` for characters that a terminal interprets: control characters, line and paragraph
+/// separators, and bidirectional formatting characters.
 fn is_obeyed(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Whether a character is a space without a width. Joiners are not hidden, because letters and emoji need them.
+/// Returns `true` for zero-width characters. Joiners are exempt, because some scripts and emoji
+/// need them.
 fn is_invisible(character: char) -> bool {
     matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
-/// Rows under a heading, which is the first line.
+/// A table whose first line is the header.
 pub(super) struct Table {
     lines: Vec<Vec<Cell>>,
 }
 
 impl Table {
-    /// Starts a table. Each word of `heading` is the heading of a column.
+    /// Creates a table with one column for each word of `heading`.
     pub(super) fn new(heading: &str) -> Self {
         let heading = heading.split(' ').map(Cell::from).collect();
         Self {
@@ -112,7 +115,7 @@ impl Table {
         self.lines.push(cells.into_iter().collect());
     }
 
-    /// Removes a column, unless it says something here.
+    /// Removes `column` unless `keep` is set.
     pub(super) fn keep_if(&mut self, says_something: bool, column: &str) {
         let mut heading = self.lines.iter().flatten();
         let at = heading.position(|it| it.text == column);
@@ -124,7 +127,7 @@ impl Table {
         }
     }
 
-    /// The table as text, with a line for each row. Lines do not end with spaces.
+    /// Renders the table with one line per row and no trailing whitespace.
     pub(super) fn render(&self) -> String {
         let mut widths = Vec::new();
         for line in &self.lines {

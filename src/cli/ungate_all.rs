@@ -1,9 +1,9 @@
-//! `sluice ungate-all`: starts every waiting pod and Job, and removes our finalizer. Without a controller, these
-//! objects would wait without end.
+//! `sluice ungate-all`: starts every waiting pod and Job and removes Sluice's finalizer. Without a
+//! controller, these objects would wait indefinitely.
 //!
-//! The command first deletes the admission bindings that are named, because they would add the gate to new pods, or
-//! require it. Then it works until no pod with our gate or finalizer and no waiting Job is left. It grants nothing: pods
-//! and Jobs that start this way hold no slots.
+//! The command first deletes the given admission bindings, which would otherwise add the gate to
+//! new pods or require it. It then loops until no pod has the gate or finalizer and no Job is
+//! waiting. Nothing is granted: pods and Jobs started this way hold no slots.
 
 mod bindings;
 mod jobs;
@@ -27,14 +27,14 @@ use crate::cli::objects::{list_all, patch_json, place};
 use crate::cli::output;
 use crate::cli::refusal;
 
-/// Most rounds over all pods. If a pod still has its gate then, a policy protects the gate.
+/// Maximum number of passes over all pods. A gate that survives them all is protected by a policy.
 const ROUNDS_MAX: u32 = 60;
-/// Most objects that get a line of their own. The last message has the number of all.
+/// Maximum number of failed objects to report individually. The final error gives the total.
 const TOLD_MAX: usize = 20;
-/// Pause between rounds.
+/// Delay between passes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long API servers may still use a policy whose binding is deleted: each server looks once a second. A pod that
-/// gets the gate in this time would wait without end.
+/// How long API servers may keep applying a policy after its binding is deleted; each server
+/// refreshes once per second. A pod gated during this window would wait indefinitely.
 const POLICY_LAG: Duration = Duration::from_secs(3);
 
 /// Arguments of `sluice ungate-all`.
@@ -42,17 +42,18 @@ const POLICY_LAG: Duration = Duration::from_secs(3);
 #[command(after_help = "\
 Examples:
   sluice ungate-all --namespaces team-a,team-b
-  sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request
-      before the chart is uninstalled by hand")]
+  # Before uninstalling the chart manually:
+  sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request")]
 pub(super) struct Arguments {
-    /// Admission policy bindings or webhook configurations to delete first, so that new pods neither get nor need the gate.
-    /// Separate names by commas.
+    /// Comma-separated admission policy bindings or webhook configurations to delete first, so that
+    /// new pods neither get nor need the gate.
     #[arg(long, value_delimiter = ',')]
     remove_admission_binding: Vec<ObjectName>,
-    /// Namespaces to change, separated by commas. By default all.
+    /// Comma-separated namespaces to process. Defaults to all.
     #[arg(long, value_delimiter = ',')]
     namespaces: Vec<Namespace>,
-    /// Change nothing and fail (exit code 123) if more pods than this are waiting, because they would all start at once.
+    /// Maximum number of waiting pods to start, since they all start at once. If more are waiting,
+    /// change nothing and exit with code 123.
     #[arg(long, value_name = "PODS")]
     at_most: Option<usize>,
     #[command(flatten)]
@@ -61,7 +62,8 @@ pub(super) struct Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
-    // The uninstall hook passes a bound and the namespaces of the release. Its account may not read namespaces.
+    // The uninstall hook passes `--at-most` and the release's namespaces, but has no permission to
+    // read namespaces.
     if arguments.at_most.is_none() {
         namespaces_exist(&client, &arguments.namespaces).await?;
     }
@@ -111,24 +113,25 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         tokio::time::sleep(PAUSE).await;
     }
     Err(CliError::Unfinished(format!(
-        "Sluice's gate or finalizer is still on {}; the lines above say why. Run the command again, or remove them by hand as \
-         a holder of verb bypass on concurrencylimits.sluice.dev",
+        "Sluice's gate or finalizer is still on {}; see the errors above. Run the command again, or remove them manually as \
+         a user with the bypass verb on concurrencylimits.sluice.dev",
         counted(left.len(), "object")
     )))
 }
 
-/// Returns a line for each failed object that is not yet in `told`, until [`TOLD_MAX`] objects have had one.
+/// Returns a line for each failed object that is not yet in `reported`, up to [`REPORTED_MAX`]
+/// objects in total.
 fn news(left: &BTreeMap<String, String>, told: &mut BTreeSet<String>) -> Vec<String> {
     let mut lines = Vec::new();
     for (object, why) in left {
         if told.len() < TOLD_MAX && told.insert(object.clone()) {
-            lines.push(format!("still there: {object}: {why}"));
+            lines.push(format!("failed to update {object}: {why}"));
         }
     }
     lines
 }
 
-/// An API for each of these namespaces, or a single one for all namespaces.
+/// Returns one `Api` per namespace, or a cluster-wide one if `namespaces` is empty.
 fn apis<K>(client: &Client, namespaces: &[Namespace]) -> Vec<Api<K>>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
@@ -157,14 +160,14 @@ async fn refuse_more_than(
     Err(CliError::Ended {
         code: exit::REFUSED,
         message: format!(
-            "pods that are waiting: {waiting}; at most {at_most} may be started at once, so nothing was changed. To \
-             start them all, run `sluice ungate-all`. If this was `helm uninstall`: to leave them waiting, run it with \
-             --no-hooks; to keep Sluice, run `helm rollback` to the current revision"
+            "too many waiting pods ({waiting}): at most {at_most} may be started at once, so nothing was changed. To \
+             start them all, run `sluice ungate-all`. If this was `helm uninstall`, rerun it with --no-hooks to leave \
+             them waiting, or run `helm rollback` to the current revision to keep Sluice"
         ),
     })
 }
 
-/// All pods with our gate or finalizer, with or without our label.
+/// Lists all pods that have Sluice's gate or finalizer, whether or not they have its label.
 async fn ours(apis: &[Api<Pod>]) -> Result<Vec<Pod>, CliError> {
     let is_ours = |pod: &Pod| gate(pod).is_some() || has_finalizer(pod);
     let mut found = Vec::new();
@@ -215,8 +218,8 @@ mod tests {
         assert_eq!(
             first,
             [
-                "still there: pod ns/p000: refused",
-                "still there: pod ns/p001: refused",
+                "failed to update pod ns/p000: refused",
+                "failed to update pod ns/p001: refused",
             ]
         );
         assert_eq!(news(&failures(0..2, "refused again"), &mut told), [""; 0]);

@@ -1,16 +1,16 @@
-//! Waits until a controller has acted, at most for as long as the caller wants.
+//! Polling with a deadline, used to wait for a controller to act.
 
 use std::time::{Duration, Instant};
 
-/// Pause between two looks at the server.
+/// Interval between polls.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 
-/// Returns the moment after this many seconds. More than 136 years are cut to that, so that the sum cannot overflow.
+/// Returns the instant `seconds` from now, capped at 136 years to prevent overflow.
 pub(super) fn deadline(seconds: u64) -> Instant {
     Instant::now() + Duration::from_secs(seconds.min(u64::from(u32::MAX)))
 }
 
-/// Calls `look` until it returns a value. `None` if the deadline passes first.
+/// Calls `poll` until it returns a value. Returns `None` if the deadline passes first.
 pub(super) async fn seen<T, E>(
     deadline: Instant,
     look: impl AsyncFn() -> Result<Option<T>, E>,

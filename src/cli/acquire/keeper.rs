@@ -1,6 +1,9 @@
-//! The keeper acquires slots and renews them until `sluice release --claim`. It releases them itself when the parent
-//! (the process given by `--parent`) and its [`super::programs`] have exited, or when `sluice acquire` exits without
-//! confirming the grant. It never runs a command. Its [`super::watcher`] terminates the parent when the slots are lost.
+//! The keeper: a background process that acquires slots and renews them until
+//! `sluice release --claim`.
+//!
+//! The keeper releases the slots itself once the parent (`--parent`) and its [`super::programs`]
+//! have exited, or if `sluice acquire` exits without confirming the grant. It never runs a command.
+//! Its [`super::watcher`] terminates the parent if the slots are lost.
 
 use std::io::{self, Read as _, Write as _};
 use std::time::{Duration, Instant};
@@ -26,12 +29,12 @@ use crate::client::Loss;
 pub(in crate::cli) const NAME: &str = "keeper";
 /// How often the keeper polls the parent and its programs.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How often the keeper checks why the request still waits.
+/// How often the keeper checks why the request is still waiting.
 const SAY_EVERY: Duration = Duration::from_secs(5);
 
-/// Runs the keeper. It sends its messages to `sluice acquire` on standard output.
+/// Runs the keeper. Messages for `sluice acquire` are written to stdout.
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
-    // This fails for the leader of a process group: a person has started the keeper by hand.
+    // Fails only for a process group leader, which means the keeper was started manually.
     let _ = setsid();
     let Some(parent) = Parent::of(arguments.parent) else {
         return Ok(exit::USAGE);
@@ -42,7 +45,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
         Ok(backend) => backend,
         Err(error) => return failed(&error),
     };
-    // The kubeconfig was read, which may be an open file of the script: `KUBECONFIG=<(...)`.
+    // Must follow reading the kubeconfig, which may be an inherited descriptor:
+    // `KUBECONFIG=<(...)`.
     descriptors::let_go();
     let code = keep(arguments, &parent, &backend, dismissed).await;
     backend.close().await;
@@ -70,7 +74,8 @@ async fn keep(
     let watcher = (on_loss == OnLoss::Term)
         .then(|| Watcher::start(pid, &Notice::Held(held.deadlines(), Vec::new())));
     let granted = Line::Granted(acquired(&held, backend));
-    // Once the grant is reported, the script may start programs. So its exit alone no longer releases the slots.
+    // Once the grant is reported the script may start programs, so its exit alone no longer
+    // releases the slots.
     if told(&granted).is_err() || dismissed.await != Ok(true) {
         return give_back(held).await;
     }
@@ -112,7 +117,7 @@ async fn hold(
     }
 }
 
-/// Waits for the grant, and reports why the request still waits.
+/// Waits for the grant, reporting why the request is still waiting.
 async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliError> {
     let ask = arguments.asked.ask(&purpose(arguments.parent))?;
     let since = Instant::now();
@@ -145,12 +150,12 @@ fn acquired(held: &Held, backend: &Backend) -> Acquired {
 }
 
 async fn give_back(held: Held) -> Result<u8, CliError> {
-    // If the release fails, the slots become free when the lease expires.
+    // If the release fails, the slots are freed when the lease expires.
     let _ = held.release().await;
     Ok(0)
 }
 
-/// Returns when the parent has ended.
+/// Waits for the parent to exit.
 async fn end(parent: &Parent) {
     while parent.lives() {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -170,13 +175,13 @@ fn told(line: &Line) -> Result<u8, CliError> {
     told.map(|()| 0).map_err(output::unwritten)
 }
 
-/// Reads from standard input whether to keep the slots: `keep` means yes, the end of the input means no.
+/// Reads the confirmation from stdin. Yields `true` for `keep` and `false` on EOF.
 fn listen() -> oneshot::Receiver<bool> {
     let (heard, hear) = oneshot::channel();
     std::thread::spawn(move || {
         let mut word = [0_u8; 4];
         let keep = io::stdin().read_exact(&mut word).is_ok() && word == *b"keep";
-        // The receiver may have ended.
+        // The receiver may have been dropped.
         let _ = heard.send(keep);
     });
     hear

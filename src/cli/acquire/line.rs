@@ -1,24 +1,24 @@
-//! Messages from a keeper to `sluice acquire`.
+//! IPC messages from the keeper to `sluice acquire`.
 
 use serde::{Deserialize, Serialize};
 
 use super::Acquired;
 
-/// One message, sent as one line.
+/// A keeper message, encoded as one line of JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Line {
-    /// Why the request still waits.
+    /// The reason the request is still waiting.
     Waiting(String),
-    /// An option does not have its full effect.
+    /// A warning about an option that was not fully applied.
     Warning(String),
-    /// The request is granted.
+    /// The request was granted.
     Granted(Acquired),
-    /// The request has failed, and the keeper ends.
+    /// The request failed, and the keeper is exiting.
     Failed {
         /// Exit code for `sluice acquire`.
         code: u8,
-        /// Why the request has failed.
+        /// The error message.
         message: String,
     },
 }
@@ -42,7 +42,7 @@ mod tests {
             message: "late\nand long".to_owned(),
         };
         let said = [
-            Line::Waiting("no room".to_owned()),
+            Line::Waiting("no free slots".to_owned()),
             Line::Granted(acquired),
             failed,
         ];

@@ -1,8 +1,10 @@
-//! Distinguishes the script that acquired a claim from scripts that only inherited its name in an environment variable.
+//! Distinguishes the script that acquired a claim from scripts that only inherited its name through
+//! the environment.
 //!
-//! The exit trap of an inner script runs `sluice release --claim "$SLUICE_CLAIM"` even if that script has acquired nothing,
-//! and must not release the claim of its caller. Each keeper therefore names its owner in its environment. If the owner is
-//! not an ancestor of `sluice release`, as in a later CI step, the release is allowed. Tested in `tests/it/cli/lost.rs`.
+//! A child script's exit trap runs `sluice release --claim "$SLUICE_CLAIM"` even if that script
+//! acquired nothing, and must not release its caller's claim. Each keeper therefore records its
+//! owner in its environment. If the owner is not an ancestor of `sluice release`, as in a later CI
+//! step, the release is allowed. Tested in `tests/it/cli/lost.rs`.
 
 use std::os::unix::ffi::OsStringExt as _;
 
@@ -11,26 +13,26 @@ use nix::unistd::Pid;
 use crate::cli::run::guardian;
 use crate::cli::run::processes::{self, Process, arguments, environment};
 
-/// Environment variable of a keeper that identifies the script that ran `sluice acquire`.
+/// The keeper's environment variable that identifies the script that ran `sluice acquire`.
 pub(super) const VARIABLE: &str = "SLUICE_ACQUIRED_BY";
 
-/// Returns the value of [`VARIABLE`] for the script that runs this `sluice acquire`.
+/// Returns the value of [`VARIABLE`] for the script that invoked this `sluice acquire`.
 pub(super) fn caller() -> String {
     let own: Vec<Vec<u8>> = std::env::args_os()
         .skip(1)
         .map(|it| it.into_vec())
         .collect();
-    // Wrappers such as `timeout` have our arguments at the end of theirs.
+    // Skip wrappers such as `timeout`, whose command line ends with ours.
     let mut above = processes::above().into_iter();
     let caller = above.find(|it| !arguments(*it).ends_with(&own));
     caller.and_then(script_of).unwrap_or_default()
 }
 
-/// Returns whether this process runs for a script that inherited the claim from its owner, which is still running.
+/// Returns `true` if the calling script only inherited `claim` from an owner that is still running.
 pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
     let value = format!("={claim}").into_bytes();
     let inherits = |pid: Pid| environment(pid).iter().any(|it| it.ends_with(&value));
-    // A keeper that inherited the name is older than its own claim, so it keeps a different one.
+    // A keeper that inherited the name predates its own claim, so it holds a different one.
     let is_owner = |pid: Pid| {
         let keepers = script_of(pid).map(|it| processes::with_variable(VARIABLE, &it));
         keepers.into_iter().flatten().any(|it| !inherits(it))
@@ -47,15 +49,17 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         if arguments.first().map(Vec::as_slice) == Some(guardian::PROGRAM.as_bytes()) {
             return true;
         }
-        // A wrapper or a cleanup script that got the name as an argument acts for its caller.
+        // A wrapper or cleanup script that received the name as an argument acts on behalf of its
+        // caller.
         has_heir |= !arguments.iter().any(|it| it.ends_with(claim.as_bytes()));
     }
     false
 }
 
-/// Identifies the script that a process belongs to: the process itself, or the one that it is a subshell of.
+/// Identifies the script that `pid` belongs to: the process itself or, for a subshell, the shell it
+/// was forked from.
 fn script_of(pid: Pid) -> Option<String> {
-    /// Deepest nesting of subshells that is followed.
+    /// Maximum subshell nesting depth to follow.
     const DEPTH_MAX: usize = 64;
     let image = |pid: Pid| (arguments(pid), environment(pid));
     let own = image(pid);

@@ -1,5 +1,6 @@
-//! The process that slots are held for, and what it has started. Another process may get the same number later, so the
-//! start time is compared too, where the system reports it (Linux).
+//! The process on whose behalf slots are held, and its descendants.
+//!
+//! Process IDs can be reused, so the start time is also compared where available (Linux).
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -9,7 +10,7 @@ use crate::cli::run::platform;
 use crate::cli::run::processes::{self, Identity, Process};
 use crate::cli::run::signals::{handles, ignores};
 
-/// A process, known by its number and its start time.
+/// A process identified by its ID and start time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Parent {
     pid: Pid,
@@ -17,33 +18,33 @@ pub(super) struct Parent {
 }
 
 impl Parent {
-    /// The process with this number, if it exists.
+    /// Returns the process with this ID, if it exists.
     pub(super) fn of(pid: i32) -> Option<Self> {
         let pid = Pid::from_raw(pid);
         let process = Self {
             pid,
-            // Elsewhere, every poll of `lives` would start `ps`.
+            // On other platforms, every call to `is_running` would spawn `ps`.
             started: platform::is_linux().then(|| started(pid)).flatten(),
         };
         process.lives().then_some(process)
     }
 
-    /// Whether the process is still running.
+    /// Returns `true` if the process is still running.
     pub(super) fn lives(&self) -> bool {
         let there = !matches!(kill(self.pid, None), Err(Errno::ESRCH));
-        // A zombie has ended: `started` returns `None` for it, so the start times differ.
+        // `start_time` returns `None` for a zombie, so it counts as exited.
         there && (self.started.is_none() || started(self.pid) == self.started)
     }
 
-    /// Whether this is the first process of a machine, not of a container. Slots cannot be held for that process,
-    /// because a signal to it would concern the whole machine.
+    /// Returns `true` for PID 1 of a host, as opposed to a container. It cannot hold slots, because
+    /// signalling it would affect the whole machine.
     pub(super) fn is_machine(&self) -> bool {
         let second = std::fs::read_to_string("/proc/2/comm");
         let is_kernel = second.is_ok_and(|it| it.trim() == "kthreadd");
         self.pid.as_raw() == 1 && (is_kernel || !cfg!(target_os = "linux"))
     }
 
-    /// Whether the process may not be signalled, because it runs as another user.
+    /// Returns `true` if the process runs as another user and cannot be signalled.
     pub(super) fn is_beyond_reach(&self) -> bool {
         !processes::beyond_reach(&[self.pid]).is_empty()
     }
@@ -53,24 +54,26 @@ impl Parent {
         self.pid
     }
 
-    /// The processes that the script has started, in its own session. An interactive shell, which ignores TERM, has other
-    /// jobs too: there only those count that were started after the keeper.
+    /// Returns the script's descendants within its session. An interactive shell (one that ignores
+    /// SIGTERM) also has unrelated jobs, so only those started after the keeper are included.
     fn runs(&self, is_interactive: bool, since: u64) -> Vec<Pid> {
         let mut runs = descendants(self.pid);
-        // `ps` reports whole seconds, and a script usually starts its first program in the same second as the keeper.
+        // `ps` has one-second resolution, and a script usually starts its first program in the same
+        // second as the keeper.
         let is_newer = |start| start > since || start == since && !platform::is_linux();
         runs.retain(|it| !is_interactive || started(*it).is_some_and(is_newer));
         runs
     }
 }
 
-/// Sends TERM to a script, if it is still running, and to its programs, which would otherwise continue. `since` is the start
-/// time of the keeper, and `tracked` are the programs that it knows, which may be orphans by now.
+/// Sends SIGTERM to the script, if still running, and to its programs, which would otherwise
+/// continue. `since` is the keeper's start time. `tracked` lists the programs known to the keeper,
+/// which may have been orphaned.
 ///
-/// The kernel drops a TERM for the first process of a container if that process has no handler for it. Returns false if
-/// such a process is between two programs, so that nothing was stopped.
+/// The kernel discards SIGTERM for PID 1 of a container unless it has a handler. Returns `false` if
+/// the script is such a process and is between two programs, so that nothing was stopped.
 pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity]) -> bool {
-    // The programs are listed first, because they are no longer children of the script after it has exited.
+    // List the programs first: they are reparented once the script exits.
     let mut programs = Vec::new();
     for program in tracked.iter().filter(|it| it.is_running()) {
         programs.push(program.pid());
@@ -82,18 +85,18 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
         is_dropped = ignores == Some(false)
             && script.pid.as_raw() == 1
             && handles(script.pid, Signal::SIGTERM) == Some(false);
-        // Without `/proc`, any shell may be an interactive one.
+        // Without `/proc`, assume that the shell is interactive.
         programs.extend(script.runs(ignores.unwrap_or(true), since));
         let _ = kill(script.pid, Signal::SIGTERM);
     }
-    // Many programs treat a second TERM as a request to abort their cleanup.
+    // Many programs treat a second SIGTERM as a request to abort their cleanup.
     programs.sort();
     programs.dedup();
     processes::ask(&programs);
     !is_dropped || !programs.is_empty()
 }
 
-/// Returns the descendants of a process that are in its session. Keepers and daemons have their own sessions.
+/// Returns the descendants of `pid` in the same session, which excludes keepers and daemons.
 fn descendants(pid: Pid) -> Vec<Pid> {
     let session = getsid(Some(pid));
     let mut found = processes::started_by(pid, "");
@@ -101,12 +104,12 @@ fn descendants(pid: Pid) -> Vec<Pid> {
     found
 }
 
-/// When this process started, to compare with others.
+/// Returns the start time of the current process.
 pub(super) fn own_start() -> u64 {
     started(Pid::this()).unwrap_or(u64::MAX)
 }
 
-/// When the process started. `None` if that cannot be read, or if the process is a zombie.
+/// Returns the start time of a process, or `None` if it is unreadable or the process is a zombie.
 fn started(pid: Pid) -> Option<u64> {
     let process = Process::of(pid).filter(|it| !it.has_ended());
     process?.started
@@ -129,7 +132,7 @@ mod tests {
         assert!(terminate(Some(&parent), 0, &[]));
         child.wait().unwrap();
         assert!(!parent.lives());
-        // A process with the same number but another start time is another process.
+        // The same ID with a different start time is a different process.
         let other = Parent {
             started: Some(1),
             ..Parent::of(own).unwrap()

@@ -11,29 +11,30 @@ use nix::unistd::{Pid, getpgid, getsid};
 
 use crate::cli::run::processes::{self, Identity, Process};
 
-/// A script and the programs that it has started since the grant.
+/// A script and the programs it has started since the grant.
 pub(super) struct Programs {
     script: Pid,
     session: Option<Pid>,
     group: Option<Pid>,
-    /// `SLUICE_CLAIM=NAME`, which the programs inherit if the script has exported it.
+    /// `SLUICE_CLAIM=NAME`, which the programs inherit if the script exported it.
     variable: Vec<u8>,
     lease: Duration,
-    /// The processes of the session at the previous poll.
+    /// The processes in the session at the previous poll.
     seen: BTreeSet<Identity>,
-    /// The script and its programs, as far as they are running.
+    /// The script and those of its programs that are still running.
     running: BTreeSet<Identity>,
-    /// Orphans that appeared when the script or one of its programs exited, and when they were found. They may belong to
-    /// another script that is waiting for the same slots, so they count for one lease at most, and are never signalled.
+    /// Orphans that appeared when the script or one of its programs exited, with their discovery
+    /// time. They may belong to another script that is waiting for the same slots, so they count
+    /// for at most one lease and are never signalled.
     suspects: Vec<(Identity, Instant)>,
 }
 
 impl Programs {
-    /// Starts tracking. Must be called before the script learns of the grant.
+    /// Starts tracking. Must be called before the script is notified of the grant.
     pub(super) fn track(script: Pid, claim: &str, lease: Duration) -> Self {
         let session = getsid(Some(script)).ok();
         let table = session.map(processes::in_session).unwrap_or_default();
-        // A subshell that has called `sluice acquire` is older than the grant, but does the work.
+        // A subshell that called `sluice acquire` predates the grant, but does the work.
         let above = processes::above();
         let depth = above.iter().position(|it| *it == script).unwrap_or(0);
         let callers: Vec<Pid> = above.into_iter().take(depth).chain([script]).collect();
@@ -50,13 +51,13 @@ impl Programs {
         }
     }
 
-    /// Returns the programs that were running at the last poll, without the script.
+    /// Returns the programs that were running at the last poll, excluding the script.
     pub(super) fn running(&self) -> Vec<Identity> {
         let programs = self.running.iter().filter(|it| it.pid() != self.script);
         programs.copied().collect()
     }
 
-    /// Returns whether nothing that may be using the slots was running at the last poll.
+    /// Returns `true` if no process that might be using the slots was running at the last poll.
     pub(super) fn have_exited(&self) -> bool {
         self.running.is_empty() && self.suspects.is_empty()
     }
@@ -72,7 +73,8 @@ impl Programs {
         let is_script_gone = !self.running.iter().any(|it| it.pid() == self.script);
         let mut new = table.clone();
         new.retain(|it| !self.seen.contains(&it.identity()));
-        // The keeper is an orphan of the script too, so its parent is the process that adopts the script's orphans.
+        // The keeper is also an orphan of the script, so its parent is the process that adopts the
+        // script's orphans.
         let reaper = Pid::parent();
         for orphan in new.iter().filter(|it| it.parent == reaper) {
             if self.owns(orphan) {
@@ -88,8 +90,9 @@ impl Programs {
         self.seen = present;
     }
 
-    /// Lists the session. Retries if a tracked process exits meanwhile, because the list could then show its children as
-    /// orphans beside it, or miss them. Each retry needs another exit, so the loop is finite.
+    /// Lists the processes in the session. Retries if a tracked process exits during the scan,
+    /// since the list could then contain both the process and its orphaned children, or miss the
+    /// children. Each retry requires another exit, so the loop terminates.
     fn snapshot(&self) -> Vec<Process> {
         let alive = || self.running.iter().filter(|it| it.is_running()).count();
         loop {
@@ -101,15 +104,15 @@ impl Programs {
         }
     }
 
-    /// Returns whether an orphan is known to descend from the script.
+    /// Returns `true` if `orphan` is known to descend from the script.
     fn owns(&self, orphan: &Process) -> bool {
         self.session == Some(self.script)
             || orphan.group == self.script
             || processes::environment(orphan.pid).contains(&self.variable)
     }
 
-    /// Returns whether a child of the reaper was adopted, and not started by the reaper. The first process of a container
-    /// is often a shell, and its next command must not delay the release.
+    /// Returns `true` if a child of the reaper was adopted rather than spawned by it. PID 1 of a
+    /// container is often a shell, whose next command must not delay the release.
     fn may_own(&self, orphan: &Process, reaper: Pid) -> bool {
         getsid(Some(reaper)).ok() != self.session
             || Some(orphan.group) == self.group && getpgid(Some(reaper)).ok() != self.group

@@ -1,5 +1,7 @@
-//! The watcher: a second process beside the keeper. It asks the script, and what that has started, to end when the slots
-//! are lost, even if the keeper was killed or stopped. It is this binary, started with a hidden subcommand.
+//! The watcher: a watchdog process that runs alongside the keeper.
+//!
+//! It sends SIGTERM to the script and its descendants when the slots are lost, even if the keeper
+//! was killed or stopped. It runs as a hidden subcommand of this binary.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -19,32 +21,32 @@ use crate::cli::run::words::{self, messages};
 
 /// Name of the hidden subcommand that runs a watcher.
 pub(in crate::cli) const NAME: &str = "watcher";
-/// Most messages of the keeper that are buffered.
+/// Capacity of the channel for keeper messages.
 const WORDS_MAX: usize = 16;
-/// Pause before a script is asked to end again, if no process could receive the signal.
+/// Delay before resending SIGTERM if no process could receive it.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// What a watcher is told when it starts.
+/// Arguments of the watcher subcommand.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Watched {
-    /// The process that holds the slots.
+    /// Process that holds the slots.
     parent: i32,
-    /// When its keeper started.
+    /// Start time of the keeper.
     since: u64,
 }
 
 /// A message from the keeper to its watcher.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Notice {
-    /// The slots are held until these deadlines, and the script has these programs.
+    /// The current deadlines and the script's running programs.
     Held(Deadlines, Vec<Identity>),
-    /// The slots are lost.
+    /// The slots were lost.
     Lost,
-    /// The slots are released.
+    /// The slots were released.
     Done,
 }
 
-/// The watcher process, as the keeper sees it.
+/// A handle to the watcher process.
 #[derive(Debug)]
 pub(super) struct Watcher {
     child: Child,
@@ -52,7 +54,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Starts a watcher, and sends it its first message.
+    /// Spawns a watcher and sends it the first message.
     pub(super) fn start(parent: i32, held: &Notice) -> io::Result<Self> {
         let mut child = itself()
             .arg0("slots-watcher")
@@ -63,13 +65,13 @@ impl Watcher {
             .stderr(Stdio::null())
             .spawn()?;
         let input = child.stdin.take();
-        let input = input.ok_or_else(|| io::Error::other("it has no input"))?;
+        let input = input.ok_or_else(|| io::Error::other("stdin is not piped"))?;
         let mut watcher = Self { child, input };
         watcher.say(held)?;
         Ok(watcher)
     }
 
-    /// Sends a message to the watcher. Fails if the watcher has ended.
+    /// Sends a message to the watcher. Fails if the watcher has exited.
     pub(super) fn say(&mut self, notice: &Notice) -> io::Result<()> {
         self.input.write_all(&words::line(notice))
     }
@@ -77,20 +79,20 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        // A keeper that ends in order needs no watcher any more.
+        // After a clean shutdown of the keeper, the watcher is no longer needed.
         if !std::thread::panicking() {
             let _ = self.say(&Notice::Done);
         }
-        // If the watcher has already ended, this removes its zombie.
+        // Reap the watcher if it has already exited.
         let _ = self.child.try_wait();
     }
 }
 
 /// Runs the watcher.
 pub(in crate::cli) fn run(watched: &Watched) -> u8 {
-    // In a session of its own, the watcher survives signals to the process group of the keeper.
+    // A separate session shields the watcher from signals sent to the keeper's process group.
     let _ = setsid();
-    // The programs of the script may outlive it.
+    // The script may already be gone while its programs are still running.
     let parent = Parent::of(watched.parent);
     let mut programs = Vec::new();
     let (heard, words) = sync_channel(WORDS_MAX);
@@ -108,7 +110,7 @@ pub(in crate::cli) fn run(watched: &Watched) -> u8 {
                 programs = running;
             }
             Ok(Notice::Done) => return 0,
-            // Without a keeper there are no renewals.
+            // Without a keeper, the lease is no longer renewed.
             Ok(Notice::Lost) | Err(RecvTimeoutError::Disconnected) => watch.lost(clock::now()),
             Err(RecvTimeoutError::Timeout) => {}
         }

@@ -1,15 +1,17 @@
-//! What the controller logs: `SLUICE_LOG`, as in `info,sluice=debug`. A word that is neither a level nor a part of this
-//! program is refused. Otherwise the filter would take the word for the name of a part, and nothing at all would be
-//! logged. The chart refuses the same values (`tests/cases/log_levels.yaml`).
+//! Parses and validates the `SLUICE_LOG` filter, such as `info,sluice=debug`.
+//!
+//! A bare word that is neither a level nor a known target is rejected. `EnvFilter` would treat it
+//! as a target name and log nothing at all. The chart rejects the same values
+//! (`tests/cases/log_levels.yaml`).
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// The environment variable.
+/// The environment variable that holds the filter.
 const VARIABLE: &str = "SLUICE_LOG";
-/// The filter if the variable is unset or empty.
+/// The filter used if the variable is unset or empty.
 const DEFAULT: &str = "info";
-/// The crates of this program that log.
+/// The crates in this binary that emit logs.
 const PARTS: [&str; 10] = [
     "sluice",
     "kube_client",
@@ -23,17 +25,17 @@ const PARTS: [&str; 10] = [
     "tower_http",
 ];
 
-/// The filter has no valid entry about this program.
+/// The filter is malformed, or has no directive that applies to this binary.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "{VARIABLE}={text:?}: {entry:?} is neither a level nor a part of this program; write off, error, warn, info, debug or trace, or levels of parts as in \"info,sluice=debug\""
+    "invalid {VARIABLE}={text:?}: {entry:?} is neither a log level nor a known module; use off, error, warn, info, debug or trace, or per-module levels such as \"info,sluice=debug\""
 )]
 pub(super) struct Meaningless {
     text: String,
     entry: String,
 }
 
-/// The filter that the environment asks for.
+/// Reads the filter from the environment.
 pub(super) fn from_environment() -> Result<EnvFilter, Meaningless> {
     let text = std::env::var_os(VARIABLE).unwrap_or_default();
     read(&text.to_string_lossy())
@@ -52,8 +54,8 @@ fn read(text: &str) -> Result<EnvFilter, Meaningless> {
     {
         return Err(meaningless(word));
     }
-    // Entries about other programs are accepted beside one about this program, because several programs may share a
-    // filter.
+    // Several programs may share one filter, so directives for other targets are accepted as long
+    // as one applies to this binary.
     if let Some(first) = entries.first()
         && !entries.iter().any(|it| is_about_us(it))
     {
@@ -67,7 +69,8 @@ fn read(text: &str) -> Result<EnvFilter, Meaningless> {
     filter.map_err(|_| meaningless(&entries))
 }
 
-/// Whether an entry is a level for everything, a part of this program, or a span. The names of spans are not checked.
+/// Returns `true` if `entry` is a global level, a known target or a span filter. Span names are not
+/// validated.
 fn is_about_us(entry: &str) -> bool {
     let name = entry.split('=').next().unwrap_or(entry);
     let is_part = |part: &&str| {

@@ -1,4 +1,4 @@
-//! The flags of `sluice controller` for the admission webhook.
+//! The admission webhook flags of `sluice controller`.
 
 use std::net::SocketAddr;
 
@@ -10,30 +10,30 @@ use crate::client::{ServerClock, random};
 use crate::controller::RunError;
 use crate::webhook::{Settings, Webhook};
 
-/// What the chart sets where the cluster has no mutating policies.
+/// Flags that the chart sets on clusters without mutating admission policies.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Admission webhook")]
 pub(super) struct WebhookArguments {
-    /// Address for the admission webhook, such as [::]:10250. By default it is not served.
+    /// Listen address for the admission webhook, such as [::]:10250. Disabled by default.
     #[arg(long, requires_all = ["webhook_configuration", "webhook_host"])]
     webhook_addr: Option<SocketAddr>,
-    /// MutatingWebhookConfiguration that receives the certificate of the webhook.
+    /// MutatingWebhookConfiguration to inject the webhook's certificate into.
     #[arg(long, value_name = "NAME")]
     webhook_configuration: Option<ObjectName>,
-    /// Name by which API servers call the webhook: SERVICE.NAMESPACE.svc.
+    /// Host name that API servers use to reach the webhook: SERVICE.NAMESPACE.svc.
     #[arg(long, value_name = "HOST")]
     webhook_host: Option<ObjectName>,
 }
 
 impl WebhookArguments {
-    /// Serves the webhook, if there is to be one.
+    /// Starts the webhook, if one is configured.
     pub(super) async fn start(
         self,
         client: &Client,
         clock: &ServerClock,
         host: Option<String>,
     ) -> Result<Option<Webhook>, CliError> {
-        // clap accepts the address only together with the other two.
+        // clap only accepts the address together with the other two flags.
         let (Some(address), Some(configuration), Some(name)) = (
             self.webhook_addr,
             self.webhook_configuration,

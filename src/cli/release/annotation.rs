@@ -1,4 +1,4 @@
-//! The annotation `sluice.dev/release`: adds or removes one uid, and keeps all others.
+//! Read-modify-write updates of the `sluice.dev/release` annotation.
 
 use serde_json::{Value, json};
 
@@ -8,10 +8,11 @@ use crate::cli::look::{Server, limits, pods};
 use crate::controller::translate::RELEASES_MAX;
 use crate::ledger::{LimitKey, Uid};
 
-/// Most retries of a write that conflicts with writes of others.
+/// Maximum number of retries after a write conflict.
 const TRIES_MAX: u32 = 30;
 
-/// Adds a holder's uid to the annotation if `wanted`, else removes it. Retries if others change the object meanwhile.
+/// Adds the holder's uid to the annotation if `present`, and removes it otherwise. Other uids are
+/// preserved. Retries on conflict.
 pub(super) async fn annotate(
     server: &Server,
     target: &LimitKey,
@@ -43,8 +44,8 @@ pub(super) async fn annotate(
     }
 }
 
-/// The new value of the annotation, with or without this uid. `null` removes the annotation. `None`: no change is
-/// needed.
+/// Returns the annotation value with `uid` added or removed, or `None` if it is unchanged. `null`
+/// deletes the annotation.
 fn listed(before: &str, uid: &Uid, wanted: bool) -> Result<Option<Value>, String> {
     let uids = before.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut uids: Vec<&str> = uids.collect();
@@ -58,7 +59,7 @@ fn listed(before: &str, uid: &Uid, wanted: bool) -> Result<Option<Value>, String
     }
     if uids.len() >= RELEASES_MAX {
         return Err(format!(
-            "annotation {} already has {RELEASES_MAX} uids, the most that are read; remove those whose pods are gone",
+            "annotation {} already has the maximum of {RELEASES_MAX} uids; remove those whose pods no longer exist",
             names::RELEASE
         ));
     }

@@ -1,5 +1,4 @@
-//! Releases a claim by `spec.release`, as its own holder does. This is not a revocation. The command then waits until
-//! the controller has freed the slots.
+//! Releases a claim by setting `spec.release`, as its holder would. This is not a revocation.
 
 use std::time::Instant;
 
@@ -13,7 +12,7 @@ use crate::cli::output;
 use crate::cli::until;
 use crate::ledger::HolderKind;
 
-/// Releases the claim with this name, and waits until its slots are free.
+/// Releases the named claim and waits for the controller to free its slots.
 pub(super) async fn give_back(
     server: &Server,
     name: &ObjectName,
@@ -23,13 +22,13 @@ pub(super) async fn give_back(
     let api = request::api(&server.client, HolderKind::Claim, Some(&server.namespace));
     let Some(object) = find(&api, name, &place).await? else {
         return Err(CliError::Missing(format!(
-            "{place} does not exist. It may have been released already; `kubectl get slotclaims -n {}` lists all claims",
+            "{place} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
             server.namespace
         )));
     };
     let read = claims::read(object.clone(), None);
     if request::is_over(&read.phase) {
-        return output::say(&format!("{place} has ended already ({})", read.phase));
+        return output::say(&format!("{place} has already finished ({})", read.phase));
     }
     let session = object.data["spec"]["session"].as_str().unwrap_or_default();
     let steps = json!([
@@ -38,7 +37,7 @@ pub(super) async fn give_back(
         {"op": "add", "path": "/spec/release", "value": true},
     ]);
     let released = patch_json(&api, name, steps).await;
-    released.map_err(|source| failed(format!("{place} cannot be released"), source))?;
+    released.map_err(|source| failed(format!("failed to release {place}"), source))?;
     let free = until::seen(deadline, async || {
         let now = find(&api, name, &place).await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
@@ -48,7 +47,7 @@ pub(super) async fn give_back(
     match free.await? {
         Some(()) => output::say(&format!("{place} is released, and its slots are free")),
         None => Err(CliError::Unfinished(format!(
-            "{place} is released, but no controller has freed its slots yet; `sluice check` says whether one is running"
+            "{place} is released, but no controller has freed its slots yet; use `sluice check` to verify that one is running"
         ))),
     }
 }
@@ -59,5 +58,5 @@ async fn find(
     place: &str,
 ) -> Result<Option<DynamicObject>, CliError> {
     let found = api.get_opt(name).await;
-    found.map_err(|source| failed(format!("{place} cannot be read"), source))
+    found.map_err(|source| failed(format!("failed to read {place}"), source))
 }

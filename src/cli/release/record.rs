@@ -1,5 +1,4 @@
-//! The record of a forced release: an event that says who asked, which slots are taken, and why. If the event cannot be
-//! created, nothing is released.
+//! The audit event for a forced release. If the event cannot be created, nothing is released.
 
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::events::v1::Event;
@@ -13,10 +12,10 @@ use crate::cli::look::{Server, kind};
 use crate::client::random;
 use crate::ledger::{LimitKey, Micros};
 
-/// Name of the reporter in the events of this command.
+/// The `reportingController` of events created by this command.
 const REPORTER: &str = "sluice.dev/cli";
 
-/// Creates the event that says who releases which slots, and why.
+/// Creates an event that records who released which slots, and why.
 pub(super) async fn record(
     server: &Server,
     target: &LimitKey,
@@ -26,8 +25,9 @@ pub(super) async fn record(
 ) -> Result<(), CliError> {
     let user = user(server).await;
     let holds = holder.holds.as_deref().unwrap_or_default();
-    let note =
-        format!("{user} releases {holds} of {holder}, although its end is not confirmed: {reason}");
+    let note = format!(
+        "{user} requested the release of {holds} from {holder}, whose termination is not confirmed: {reason}"
+    );
     let now = Micros(server.clock.micros());
     let event = event(target, object, &note, now);
     let event: Event = serde_json::from_value(event).map_err(unrendered)?;
@@ -36,18 +36,18 @@ pub(super) async fn record(
     created.map(|_| ()).map_err(|source| {
         let namespace = &target.namespace;
         let what = format!(
-            "nothing is released, because it cannot be recorded by an event in namespace {namespace}"
+            "nothing was released: failed to create the audit event in namespace {namespace}"
         );
         failed(what, source)
     })
 }
 
-/// The name of the user, as the server knows it.
+/// Returns the user name that the API server authenticated.
 async fn user(server: &Server) -> String {
     let reviews: Api<SelfSubjectReview> = Api::all(server.client.clone());
     let review = SelfSubjectReview::default();
     let answer = reviews.create(&PostParams::default(), &review).await;
-    // The event is useful even without a name, which is also in the server's audit log.
+    // The event is still useful without the name, which is also in the server's audit log.
     let name = answer.ok().and_then(|it| it.status?.user_info?.username);
     name.unwrap_or_else(|| "an unknown user".to_owned())
 }

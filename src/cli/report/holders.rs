@@ -1,4 +1,5 @@
-//! Under which names the holders of a limit appear elsewhere: those of their pods, and of the nodes that these run on.
+//! Resolves the holders of a limit to the host names and addresses of their pods and nodes, as an
+//! external system would see them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +13,14 @@ use crate::cli::look::{Server, rows};
 use crate::cli::objects::list_all;
 use crate::ledger::{HolderKind, Lease, LimitObject};
 
-/// The running pods of a namespace, by their names, and by the uids of themselves and their owners.
+/// Host names of the scheduled pods in a namespace, indexed by pod name and by pod or owner uid.
 #[derive(Default)]
 struct Pods {
     by_name: BTreeMap<String, BTreeSet<String>>,
     by_uid: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Reads the holders of a limit, and their pods.
+/// Returns the holders of `limit` with their host names.
 pub(super) async fn read(server: &Server, limit: &LimitObject) -> Result<Vec<Holder>, CliError> {
     let mut pods: BTreeMap<&str, Pods> = BTreeMap::new();
     let mut claims: BTreeMap<&str, BTreeMap<String, SlotClaim>> = BTreeMap::new();
@@ -52,7 +53,7 @@ pub(super) async fn read(server: &Server, limit: &LimitObject) -> Result<Vec<Hol
         .collect())
 }
 
-/// The names of one holder.
+/// Returns the host names and addresses of one holder.
 fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &Pods) -> BTreeSet<String> {
     let Some(claim) = claim else {
         return pods
@@ -61,12 +62,12 @@ fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &Pods) -> BTreeSet<S
             .cloned()
             .unwrap_or_default();
     };
-    // `host: program`, or `host, process 7`.
+    // The default descriptions are `host: program` and `host, process 7`.
     let holder = claim.spec.holder.as_str();
     let on = holder.split([':', ',', ' ']).next().unwrap_or_default();
     let pod = claim.spec.pod_ref.as_ref().map(|pod| pod.name.as_str());
     let mut names: BTreeSet<String> = [host(on)].into_iter().filter(|it| !it.is_empty()).collect();
-    // A program in a pod has the pod's host name.
+    // A process in a pod uses the pod's host name.
     for name in [Some(on), pod].into_iter().flatten() {
         names.extend(pods.by_name.get(&host(name)).into_iter().flatten().cloned());
     }
@@ -75,7 +76,7 @@ fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &Pods) -> BTreeSet<S
 
 async fn pods_of(server: &Server, namespace: &str) -> Result<Pods, CliError> {
     let api: Api<Pod> = Api::namespaced(server.client.clone(), namespace);
-    let what = format!("pods of namespace {namespace}");
+    let what = format!("pods in namespace {namespace}");
     let all = list_all(&api, &what, |pod| {
         pod.spec.as_ref().is_some_and(|it| it.node_name.is_some())
     });
@@ -94,7 +95,7 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<Pods, CliError> {
     Ok(pods)
 }
 
-/// Name, host name and addresses of a pod, and name and address of its node.
+/// Returns the name, host name and addresses of a pod, plus the name and address of its node.
 fn names(pod: &Pod) -> BTreeSet<String> {
     let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
     let mut names = vec![pod.name_any()];

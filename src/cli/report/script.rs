@@ -1,4 +1,4 @@
-//! Runs the script that lists the uses of something, and reads what it prints.
+//! Runs the usage script and parses its output.
 
 use std::ffi::OsString;
 use std::process::{ExitStatus, Stdio};
@@ -11,37 +11,38 @@ use super::uses::Use;
 use crate::cli::error::CliError;
 use crate::cli::table::printable;
 
-/// Longest time that the script may take.
+/// Maximum run time of the script.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
-/// Most bytes that it may print.
+/// Maximum output size, in bytes.
 const BYTES_MAX: u64 = 4_000_000;
-/// Most uses of one name.
+/// Maximum count on one line.
 const NUMBER_MAX: u64 = 1_000_000;
-/// Most characters of a line that an error quotes.
+/// Maximum number of characters of a line to quote in an error.
 const QUOTED_CHARS: usize = 80;
 
-/// Runs the script, and returns the uses that it prints. After any failure nothing is returned, because a part of the uses
-/// would look like fewer.
+/// Runs the script and returns the uses it prints. Any failure discards the output, since a partial
+/// list would undercount.
 pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
     let [program, arguments @ ..] = command else {
-        return Err(CliError::Usage("there is no command to run".to_owned()));
+        return Err(CliError::Usage("no command specified".to_owned()));
     };
     let name = printable(&program.to_string_lossy());
     let failed = |why: String| CliError::Unfinished(format!("{name} {why}; nothing was reported"));
     let (status, printed) = tokio::time::timeout(ENDS_WITHIN, output(program, arguments))
         .await
-        .map_err(|_| failed(format!("has not ended within {} s", ENDS_WITHIN.as_secs())))?
-        .map_err(|error| failed(format!("cannot be run: {error}")))?;
+        .map_err(|_| failed(format!("timed out after {} s", ENDS_WITHIN.as_secs())))?
+        .map_err(|error| failed(format!("could not be run: {error}")))?;
     if printed.len() as u64 > BYTES_MAX {
-        return Err(failed(format!("has printed more than {BYTES_MAX} bytes")));
+        return Err(failed(format!("printed more than {BYTES_MAX} bytes")));
     }
     if !status.success() {
-        return Err(failed(format!("has failed ({status})")));
+        return Err(failed(format!("failed ({status})")));
     }
     read(&String::from_utf8_lossy(&printed)).map_err(failed)
 }
 
-/// The script is killed when this future is dropped. Its messages go where ours go.
+/// Runs the script and captures its stdout; stderr is inherited. Dropping the future kills the
+/// script.
 async fn output(
     program: &OsString,
     arguments: &[OsString],
@@ -60,7 +61,7 @@ async fn output(
     Ok((child.wait().await?, printed))
 }
 
-/// Reads lines of a name and, if it is not 1, a number.
+/// Parses lines of the form `NAME [COUNT]`. The count defaults to 1.
 fn read(text: &str) -> Result<Vec<Use>, String> {
     let mut uses = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -74,7 +75,7 @@ fn read(text: &str) -> Result<Vec<Use>, String> {
         let Some(number) = number.filter(|it| *it <= NUMBER_MAX) else {
             let quoted: String = line.chars().take(QUOTED_CHARS).collect();
             return Err(format!(
-                "has printed {:?} in line {}; a line is a name and, if it is not 1, a number",
+                "printed {:?} in line {}; expected a name and an optional count",
                 printable(&quoted),
                 index.saturating_add(1)
             ));
@@ -124,6 +125,6 @@ mod tests {
         }
         let missing = [OsString::from("/no/such/script")];
         let said = run(&missing).await.unwrap_err().to_string();
-        assert!(said.contains("cannot be run"), "{said}");
+        assert!(said.contains("could not be run"), "{said}");
     }
 }

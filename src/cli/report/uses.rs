@@ -1,17 +1,17 @@
-//! Whose use is it? Uses by holders of a limit are taken off, because their slots are counted already. Pure.
+//! Attributes uses to the holders of a limit, whose slots are already counted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::ledger::Units;
 
-/// Longest host name that Linux has. Names of pods may be longer, and are cut.
+/// Maximum host name length on Linux. Longer pod names are truncated.
 const HOST_CHARS: usize = 63;
 
-/// One line of the script.
+/// One line of the script's output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Use {
-    /// Who uses it, as [`host`] gives it.
+    /// The consumer, normalized by [`normalize_host`].
     name: String,
     pub(super) number: Units,
 }
@@ -29,11 +29,13 @@ impl Use {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(super) struct Holder {
     pub(super) slots: Units,
-    /// Names and addresses under which its uses may appear, as [`host`] gives them.
+    /// Names and addresses under which the holder's uses may appear, normalized by
+    /// [`normalize_host`].
     pub(super) names: BTreeSet<String>,
 }
 
-/// A name as it is compared: in lower case, without its domain, and no longer than a host name. An address stays as it is.
+/// Normalizes a name for comparison: lowercased, without its domain, and truncated to the host name
+/// limit. IP addresses are only canonicalized.
 pub(super) fn host(name: &str) -> String {
     if let Ok(address) = name.parse::<IpAddr>() {
         return address.to_string();
@@ -46,8 +48,10 @@ pub(super) fn host(name: &str) -> String {
         .to_lowercase()
 }
 
-/// How many of the uses are by holders: of each at most its slots. Names that few holders have are matched first, so that a
-/// use of one pod does not take the place of another one behind the same address.
+/// Returns the number of uses attributable to holders, capped at each holder's slots.
+///
+/// Matching is greedy, starting with the names shared by the fewest holders, so that one pod's use
+/// does not displace that of another pod behind the same address.
 pub(super) fn of_holders(uses: &[Use], holders: &[Holder]) -> Units {
     let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, holder) in holders.iter().enumerate() {
@@ -119,7 +123,7 @@ mod tests {
     fn holders_behind_one_address_add_up() {
         let holders = [holder(2, &["a", "10.0.0.1"]), holder(3, &["b", "10.0.0.1"])];
         assert_eq!(count(&[("10.0.0.1", 9)], &holders), 5);
-        // The use under the pod's own name comes first, although the script prints it last.
+        // The use under the pod's own name is matched first, although the script prints it last.
         assert_eq!(count(&[("10.0.0.1", 3), ("a", 2)], &holders), 5);
     }
 

@@ -1,5 +1,6 @@
-//! The request in the arguments of `sluice run`, `acquire` and `lock`. Keys are written as in the annotations of pods,
-//! and are checked before anything is sent. Pure; tested below.
+//! Request arguments shared by `sluice run`, `acquire` and `lock`.
+//!
+//! Keys use the same syntax as pod annotations, and are validated before anything is sent.
 
 use std::time::Duration;
 
@@ -9,49 +10,52 @@ use crate::api::request::{Amount, Mention};
 use crate::api::{ClaimIfMissing, names, request};
 use crate::cli::error::CliError;
 
-/// Limits and locks, and on which terms.
+/// The requested limits and locks, and the options for acquiring them.
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Request")]
 pub(in crate::cli) struct RequestArgs {
-    /// Slots of limits, such as db=2,printer or licences/matlab.
+    /// Slots to acquire, such as db=2,printer or licences/matlab.
     #[arg(long, value_name = "KEY[=N],…")]
     slots: Vec<String>,
-    /// Locks, such as deploy-db, or schema:shared for a shared lock.
+    /// Locks to acquire, such as deploy-db, or schema:shared for a shared lock.
     #[arg(long, value_name = "KEY[:shared],…")]
     lock: Vec<String>,
     #[command(flatten)]
     terms: TermsArgs,
 }
 
-/// On which terms something is asked for.
+/// Options that control an acquisition.
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Request")]
 pub(in crate::cli) struct TermsArgs {
-    /// Longest time to wait, such as 90s or 1h30m. 0 tries once. Without it, there is no limit.
+    /// Maximum time to wait, such as 90s or 1h30m. Use 0 to try once. If omitted, wait
+    /// indefinitely.
     #[arg(long, value_name = "TIME")]
     timeout: Option<String>,
-    /// How long the slots stay taken after this process is killed or disconnected, at least 15s and at most the value
-    /// of the limit. By default that value, else 60s.
+    /// Time that the slots stay held after this process is killed or disconnected, from 15s up to
+    /// the limit's lease duration. Defaults to that duration, or 60s if the limit has none.
     #[arg(long, value_name = "TIME")]
     lease: Option<String>,
-    /// Worker whose slots to take, for limits with perWorker.
+    /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
-    /// Priority in the queue; higher goes first. The operator can allow values above 0.
+    /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
-    /// A description of the holder, shown by `sluice holders`. By default the host and the name of the program.
+    /// Description of the holder, displayed by `sluice holders`. Defaults to the host and program
+    /// name.
     #[arg(long, value_name = "TEXT")]
     holder: Option<String>,
-    /// What to do if a limit or lock does not exist.
+    /// Action to take if a limit or lock does not exist.
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     if_missing: IfMissing,
-    /// Of the requests with this name, only the newest waits: an older command that still waits ends with exit code 121.
+    /// Name of a group in which only the newest request waits. An older command that is still
+    /// waiting exits with code 121.
     #[arg(long, value_name = "NAME")]
     only_latest: Option<String>,
 }
 
-/// What a limit or lock that does not exist means.
+/// The action to take if a limit or lock does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(in crate::cli) enum IfMissing {
     /// Fail.
@@ -73,7 +77,7 @@ impl From<IfMissing> for ClaimIfMissing {
     }
 }
 
-/// A request whose arguments were checked.
+/// A request built from validated arguments.
 #[derive(Clone, PartialEq, Debug)]
 pub(in crate::cli) struct Ask {
     pub(in crate::cli) mentions: Vec<Mention>,
@@ -84,12 +88,12 @@ pub(in crate::cli) struct Ask {
     pub(in crate::cli) holder: String,
     pub(in crate::cli) if_missing: ClaimIfMissing,
     pub(in crate::cli) only_latest: Option<String>,
-    /// Options that could not be applied as given.
+    /// Warnings about options that could not be applied as given.
     pub(in crate::cli) warnings: Vec<String>,
 }
 
 impl RequestArgs {
-    /// A request for these locks and nothing else.
+    /// Creates a request for locks only.
     pub(in crate::cli) fn locks(lock: String, terms: TermsArgs) -> Self {
         Self {
             slots: Vec::new(),
@@ -98,14 +102,14 @@ impl RequestArgs {
         }
     }
 
-    /// Checks the arguments. `purpose` is the description of the holder if the user gives none.
+    /// Validates the arguments. `default_holder` is used if `--holder` is not set.
     pub(in crate::cli) fn ask(self, purpose: &str) -> Result<Ask, CliError> {
         let given = [
             (names::SLOTS, "--slots", &self.slots),
             (names::LOCKS, "--lock", &self.lock),
         ];
-        // An empty value counts as given, and is refused: it usually comes from an unset variable, and the command must
-        // not run with less than the user wants.
+        // Reject an empty value rather than ignore it. It usually comes from an unset variable, and
+        // the command must not run with fewer slots than intended.
         let annotations = given
             .iter()
             .filter(|(_, _, texts)| !texts.is_empty())
@@ -128,7 +132,7 @@ impl RequestArgs {
         let shortest = Duration::from_secs(u64::from(MIN_LEASE_DURATION_SECONDS.unsigned_abs()));
         if lease.is_some_and(|lease| lease < shortest || lease.subsec_nanos() != 0) {
             return Err(CliError::Usage(format!(
-                "--lease: write whole seconds, from {} s",
+                "--lease: expected whole seconds, at least {} s",
                 shortest.as_secs()
             )));
         }
@@ -137,7 +141,7 @@ impl RequestArgs {
             parsed.map_err(|why| {
                 let instead = as_name(name);
                 let hint = match request::parse_only_latest(&instead) {
-                    Ok(instead) => format!("; write --only-latest {instead}"),
+                    Ok(instead) => format!("; try --only-latest {instead}"),
                     Err(_) => String::new(),
                 };
                 CliError::Usage(format!("--only-latest: {why}{hint}"))
@@ -163,7 +167,7 @@ impl RequestArgs {
     }
 }
 
-/// A name that resembles this text, such as `refs-heads-fix-1` for a branch.
+/// Converts `text` to a slug, such as `refs-heads-fix-1` for a branch name.
 fn as_name(text: &str) -> String {
     let lower = text.to_lowercase();
     let words = lower.split(|it: char| !it.is_ascii_alphanumeric());
@@ -171,7 +175,7 @@ fn as_name(text: &str) -> String {
     words.join("-")
 }
 
-/// Reads the value of `--timeout`, which may be 0.
+/// Parses the value of `--timeout`, which may be 0.
 pub(in crate::cli) fn timeout(said: Option<&str>) -> Result<Option<Duration>, CliError> {
     match said {
         Some(text) if text == "0" || parse_duration(text) == Err(BadDuration::Zero) => {
@@ -185,12 +189,12 @@ fn time(flag: &str, text: &str) -> Result<Duration, CliError> {
     parse_duration(text).map_err(|why| CliError::Usage(format!("{flag} {text}: {why}")))
 }
 
-/// `host: program`. Never the whole command line: everyone who may read claims can read this, and arguments may be
-/// secret.
+/// Returns the default holder description, `host: program`. Arguments are omitted because they may
+/// contain secrets, and anyone who can read claims can read the description.
 pub(in crate::cli) fn purpose(program: &str) -> String {
     let host = nix::unistd::gethostname().ok();
     let host = host.and_then(|it| it.into_string().ok());
-    let host = host.unwrap_or_else(|| "a host".to_owned());
+    let host = host.unwrap_or_else(|| "unknown-host".to_owned());
     format!("{host}: {program}")
 }
 
@@ -209,7 +213,7 @@ impl std::fmt::Display for Ask {
     }
 }
 
-/// The key as a request writes it.
+/// Returns the key in request syntax, with its namespace if it has one.
 pub(in crate::cli) fn key(mention: &Mention) -> String {
     match &mention.namespace {
         Some(namespace) => format!("{namespace}/{}", mention.key),
@@ -245,7 +249,7 @@ mod tests {
         assert_eq!(ask.if_missing, ClaimIfMissing::Deny);
     }
 
-    /// `--slots "$SLOTS"` with a variable that is not set must not run anything without slots.
+    /// `--slots "$SLOTS"` with an unset variable must not run the command without slots.
     #[test]
     fn a_request_for_nothing_is_refused() {
         for (slots, lock, why) in [
@@ -273,7 +277,7 @@ mod tests {
         ask.terms.only_latest = Some("refs/heads/Fix_1".to_owned());
         let error = ask.ask("x").unwrap_err().to_string();
         assert!(
-            error.ends_with("write --only-latest refs-heads-fix-1"),
+            error.ends_with("try --only-latest refs-heads-fix-1"),
             "{error}"
         );
         let with = |timeout: &str, lease: &str| {
@@ -294,7 +298,7 @@ mod tests {
         for (timeout, lease, why) in [
             ("0.5s", "15s", "--timeout 0.5s"),
             ("soon", "15s", "--timeout soon"),
-            ("1s", "14s", "from 15 s"),
+            ("1s", "14s", "at least 15 s"),
             ("1s", "15s500ms", "whole seconds"),
         ] {
             let error = with(timeout, lease).unwrap_err().to_string();

@@ -1,5 +1,7 @@
-//! The SDK behind `sluice run`, `lock`, `acquire` and `rate-limit`. A request on the command line becomes a request of
-//! the SDK. [`super::refused`] explains the SDK's errors.
+//! Adapter between the SDK and `sluice run`, `lock`, `acquire` and `rate-limit`.
+//!
+//! Translates command-line requests into SDK requests. [`super::acquire_error`] translates the
+//! SDK's errors.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,18 +25,22 @@ use crate::client::store::Wanted;
 use crate::client::{Client, Pod, Request, TryAcquireError};
 use crate::ledger::{LimitKey, LimitKind};
 
-/// Longest time to close the client if nothing was granted. Slots that are granted later become free when the lease
-/// expires.
+/// Timeout for closing the client if nothing was granted. Slots granted later are freed when the
+/// lease expires.
 const DRAIN_OF_NOTHING: Duration = Duration::from_secs(1);
 
-/// Shortest time allowed for connecting. A short `--timeout` must not fail where `--timeout 0` succeeds.
+/// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
+/// `--timeout 0` succeeds.
 const CONNECT_MIN: Duration = Duration::from_secs(1);
 
-/// How often a waiting command looks whether a controller is at work. Many may wait at the same time.
+/// How often a waiting command checks that a controller is running. Infrequent, because many
+/// commands may be waiting concurrently.
 const IDLE_EVERY: Duration = Duration::from_secs(30);
 
-/// Acquires slots for a subcommand. It connects at the first request, because a login may take long, and `--timeout`
-/// and signals must be able to end it.
+/// Acquires slots for a subcommand.
+///
+/// Connects lazily on the first request, so that `--timeout` and signals can interrupt a slow
+/// login.
 pub(in crate::cli) struct Backend {
     scope: Scope,
     config: Config,
@@ -42,9 +48,9 @@ pub(in crate::cli) struct Backend {
     pod: Option<Pod>,
     warn: Warn,
     connected: OnceCell<Connected>,
-    /// Whether something is held, so that closing waits longer for its release.
+    /// Whether slots are held, in which case closing waits longer for their release.
     granted: Arc<AtomicBool>,
-    /// Why nothing is granted at all, if no controller is at work, and when that was read.
+    /// The time of the last controller health check, and its warning if no controller is running.
     idle: Mutex<Option<(Instant, Option<String>)>>,
 }
 
@@ -55,7 +61,8 @@ struct Connected {
 }
 
 impl Backend {
-    /// If `pod` is given, slots are held for as long as that pod lives. `warn` displays warnings about options.
+    /// Creates a backend. If `pod` is set, slots are held for the lifetime of that pod. `warn`
+    /// displays warnings about options.
     pub(in crate::cli) async fn open(
         scope: &Scope,
         pod: Option<Pod>,
@@ -91,12 +98,12 @@ impl Backend {
         self.connected.get_or_try_init(connect).await
     }
 
-    /// The namespace of the claims.
+    /// Returns the namespace in which claims are created.
     pub(in crate::cli) fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// Acquires slots and locks. Waits until they are granted.
+    /// Acquires slots and locks, waiting until they are granted.
     pub(in crate::cli) async fn acquire(&self, ask: &Ask) -> Result<Held, CliError> {
         let (it, ask) = self.ready(ask).await?;
         let request = request(&it.client, &ask);
@@ -112,7 +119,7 @@ impl Backend {
                     && lease < requested
                 {
                     (self.warn)(&format!(
-                        "--lease is lowered from {} s to {} s, the most that a requested limit or lock allows (spec.leaseDurationSeconds)",
+                        "--lease is lowered from {} s to {} s, the maximum that a requested limit or lock allows (spec.leaseDurationSeconds)",
                         requested.as_secs(),
                         lease.as_secs()
                     ));
@@ -127,7 +134,7 @@ impl Backend {
         }
     }
 
-    /// Takes slots from a limit whose slots come back with time.
+    /// Consumes slots from a rate limit.
     pub(in crate::cli) async fn take(&self, ask: &Ask) -> Result<(), CliError> {
         let (it, ask) = self.ready(ask).await?;
         let keys: Vec<String> = ask.mentions.iter().map(key).collect();
@@ -158,7 +165,8 @@ impl Backend {
         }
     }
 
-    /// Connects, and returns the request with its worker's limits and the time that is left of its timeout.
+    /// Connects, and returns the request with its worker resolved and the elapsed time deducted
+    /// from its timeout.
     async fn ready(&self, ask: &Ask) -> Result<(&Connected, Ask), CliError> {
         let begun = Instant::now();
         let preparing = async {
@@ -176,17 +184,18 @@ impl Backend {
         let prepared = tokio::time::timeout(allowed, preparing).await;
         let (connected, mut ask) = prepared.map_err(|_| {
             let seconds = allowed.as_secs_f64();
-            let message = format!("{ask}: no connection to the API server within {seconds} s");
+            let message =
+                format!("{ask}: timed out connecting to the API server after {seconds} s");
             ended(exit::FAILED, message)
         })??;
-        // A timeout of 0 would mean a single try.
+        // A zero timeout would mean a single attempt.
         let left = timeout.saturating_sub(begun.elapsed());
         ask.timeout = Some(left.max(Duration::from_millis(1)));
         Ok((connected, ask))
     }
 
-    /// The same request, in which the limit of the worker replaces each family. Other limits stay as they are, as for
-    /// pods with the label of a worker.
+    /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as
+    /// they are for pods with a worker label.
     async fn of_worker(&self, mut ask: Ask) -> Result<Ask, CliError> {
         let Some(worker) = ask.worker.take() else {
             return Ok(ask);
@@ -198,7 +207,7 @@ impl Backend {
                 continue;
             }
             let found = limits::find(server, &named(mention, self.namespace())).await;
-            // If the limit cannot be read, assume a family, because the request names a worker.
+            // If the limit cannot be read, assume it is a family, since the request names a worker.
             if found.map_or(true, |it| it.as_ref().is_some_and(limits::is_family)) {
                 let bad = |why| CliError::Usage(format!("--worker {worker}: {why}"));
                 mention.key = mention.key.child(&worker).map_err(bad)?;
@@ -213,9 +222,9 @@ impl Backend {
         Ok(ask)
     }
 
-    /// Why a request still waits after this time, in one line. Empty if that is not known.
+    /// Explains in one line why a request is still waiting. Empty if the reason is not known yet.
     pub(in crate::cli) async fn obstacles(&self, ask: &Ask, waited: Duration) -> String {
-        // Say nothing yet: a credential plugin may be using the terminal to ask the user something.
+        // Stay silent for now: a credential plugin may be prompting on the terminal.
         let connected = self.connected.get();
         let Some(Connected { client, server, .. }) =
             connected.filter(|it| it.since.elapsed() >= SILENT)
@@ -237,11 +246,11 @@ impl Backend {
             key: key(it),
         });
         let obstacles = client.obstacles(wanted.collect(), waited).await;
-        // The line may have text of other users: the descriptions of holders.
+        // Holder descriptions come from other users and must be escaped.
         printable(&format!("waiting for {ask}: {obstacles}"))
     }
 
-    /// Closes the client, and waits for releases that are under way.
+    /// Closes the client, waiting for in-flight releases.
     pub(in crate::cli) async fn close(self) {
         let Some(Connected { client, .. }) = self.connected.into_inner() else {
             return;
@@ -253,20 +262,20 @@ impl Backend {
         let report = client.close(within).await;
         if !report.is_clean() {
             output::tell(format_args!(
-                "not released in time: {}; the slots become free when the lease expires",
+                "timed out releasing {}; the slots are freed when the lease expires",
                 [report.held, report.unreleased].concat().join(", ")
             ));
         }
     }
 }
 
-/// The same request for the SDK.
+/// Builds the equivalent SDK request.
 fn request(client: &Client, ask: &Ask) -> Request {
     let mut request = client.request();
     for mention in &ask.mentions {
         let key = key(mention);
         request = match mention.amount {
-            // Arguments have no rates: `sluice rate-limit` uses `take` instead.
+            // Arguments never contain rates; `sluice rate-limit` uses `take` instead.
             Amount::Slots(slots) | Amount::Rate(slots) => request.slots(key, slots),
             Amount::Exclusive => request.lock(key),
             Amount::Shared => request.lock_shared(key),
@@ -290,7 +299,7 @@ fn request(client: &Client, ask: &Ask) -> Request {
     request
 }
 
-/// The limit or lock that an entry names. This namespace applies if the entry has none.
+/// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
 pub(super) fn named(mention: &Mention, namespace: &str) -> LimitKey {
     let kind = match mention.kind() {
         MentionKind::Limit => LimitKind::Limit,

@@ -1,16 +1,19 @@
-//! A clock that has the same value in all processes of a machine, for deadlines that one process sends to another. On
-//! Linux it also runs while the machine sleeps. It is not the wall clock, because people and programs can set that.
+//! A system-wide monotonic clock, for deadlines that are sent between processes.
+//!
+//! Unlike the wall clock, it cannot be set. On Linux it keeps running while the machine is
+//! suspended.
 
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-/// A moment, in milliseconds of this machine's clock.
+/// A reading of the system-wide clock, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(in crate::cli) struct Moment(pub(in crate::cli) u64);
 
-/// The current time. If the clock cannot be read, this is the latest possible time: all deadlines have then passed.
+/// Returns the current time. If the clock cannot be read, returns the maximum value so that all
+/// deadlines count as passed.
 pub(in crate::cli) fn now() -> Moment {
     #[cfg(target_os = "linux")]
     let clock = ClockId::CLOCK_BOOTTIME;
@@ -25,13 +28,13 @@ pub(in crate::cli) fn now() -> Moment {
 }
 
 impl Moment {
-    /// The moment that is this much later.
+    /// Returns this moment plus `time`, saturating on overflow.
     pub(in crate::cli) fn after(self, time: Duration) -> Self {
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Self(self.0.saturating_add(millis))
     }
 
-    /// The time from `now` until this moment.
+    /// Returns the time from `now` until this moment, or zero if it has passed.
     pub(in crate::cli) fn left(self, now: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(now.0))
     }

@@ -1,9 +1,9 @@
-//! Until when a command may run, and when its guardian stops it. Pure: callers pass in the time. Tested below.
+//! The deadlines at which a guardian terminates its command. Sans-IO: callers pass in the time.
 //!
-//! A holder stops relying on its lease some time before the lease ends: the guard time. A controller grants the slots to
-//! others only after the lease has ended (docs/internals/design.md 5.5). So the command is asked to end (TERM) when the
-//! guard time begins, and is killed when half of it has passed. That is at least a second before others can hold the
-//! slots.
+//! A holder stops trusting its lease one guard interval before the lease expires, and a controller
+//! regrants the slots only after expiry (`docs/internals/design.md`, 5.5). The command therefore
+//! receives SIGTERM at the start of the guard interval and SIGKILL halfway through it, at least one
+//! second before anyone else can hold the slots.
 
 use std::time::Duration;
 
@@ -11,28 +11,29 @@ use serde::{Deserialize, Serialize};
 
 use super::clock::Moment;
 
-/// Shortest guard time. The SDK uses the same value.
+/// Minimum guard interval. Matches the SDK.
 const GUARD_MIN: Duration = Duration::from_secs(2);
-/// Longest time between TERM and KILL after the slots are lost.
+/// Maximum time between SIGTERM and SIGKILL after the slots are lost.
 const GRACE: Duration = Duration::from_secs(5);
-/// Longest pause between two looks at the clock.
+/// Maximum interval between deadline checks.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// A guardian that has not looked for so long was stopped, or had no processor.
+/// A gap between checks that indicates that the guardian was stopped or starved of CPU.
 const STOOD_STILL: Duration = Duration::from_secs(1);
-/// How long such a guardian reads what it was told meanwhile, before it acts on what it knew.
+/// Time allowed after a stall to read queued renewals before acting on the old deadlines.
 const READS: Duration = Duration::from_secs(1);
 
-/// Until when a command may run.
+/// The times at which a command is terminated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::cli) struct Deadlines {
-    /// When the command is asked to end.
+    /// When to send SIGTERM.
     pub(in crate::cli) term_at: Moment,
-    /// When the command is killed.
+    /// When to send SIGKILL.
     pub(in crate::cli) kill_at: Moment,
 }
 
 impl Deadlines {
-    /// The deadlines for a lease of this length, if the holder may rely on it for `left` from now on.
+    /// Computes the deadlines for a lease of duration `lease` that the holder can trust for another
+    /// `remaining`.
     pub(in crate::cli) fn of(lease: Duration, left: Duration, now: Moment) -> Self {
         let guard = (lease / 10).max(GUARD_MIN);
         let term_at = now.after(left);
@@ -42,8 +43,8 @@ impl Deadlines {
         }
     }
 
-    /// The deadlines after the slots are lost: the command is asked to end now and killed soon, but never later than
-    /// before.
+    /// Shortens the deadlines after the slots are lost: SIGTERM now and SIGKILL after the grace
+    /// period. Never extends a deadline.
     pub(super) fn cut(self, now: Moment) -> Self {
         Self {
             term_at: now.min(self.term_at),
@@ -52,26 +53,26 @@ impl Deadlines {
     }
 }
 
-/// What the guardian has to do to the command now.
+/// The action that the guardian must take now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) enum Due {
-    /// Nothing.
+    /// Do nothing.
     Wait,
-    /// Ask the command to end.
+    /// Send SIGTERM.
     Term,
-    /// Kill the command.
+    /// Send SIGKILL.
     Kill,
 }
 
-/// What a guardian knows: the deadlines, and whether it has asked the command to end.
+/// Tracks a command's deadlines and whether its termination has begun.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Watch {
     deadlines: Deadlines,
-    /// The command was asked to end.
+    /// Whether SIGTERM or SIGKILL has been sent.
     asked: bool,
-    /// When the guardian has last looked.
+    /// The time of the last check.
     looked_at: Option<Moment>,
-    /// Until then, renewals may be unread that came while the guardian stood still.
+    /// The end of the catch-up period after a stall, during which renewals may still be unread.
     reads_until: Option<Moment>,
 }
 
@@ -85,14 +86,14 @@ impl Watch {
         }
     }
 
-    /// A renewal was acknowledged.
+    /// Applies an acknowledged renewal, unless termination has begun.
     pub(in crate::cli) fn renewed(&mut self, deadlines: Deadlines) {
         if !self.asked {
             self.deadlines = deadlines;
         }
     }
 
-    /// The slots are lost, or not renewed any more.
+    /// Records that the slots are lost or no longer being renewed.
     pub(in crate::cli) fn lost(&mut self, now: Moment) {
         if !self.asked {
             self.deadlines = self.deadlines.cut(now);
@@ -100,15 +101,15 @@ impl Watch {
         }
     }
 
-    /// Whether the command was asked to end or killed.
+    /// Returns `true` once SIGTERM or SIGKILL has been sent.
     pub(super) fn has_asked(&self) -> bool {
         self.asked
     }
 
-    /// What the guardian has to do now.
+    /// Returns the action that is due at `now`.
     pub(in crate::cli) fn due(&mut self, now: Moment) -> Due {
         let looked_at = self.looked_at.replace(now);
-        // Before its first look, the guardian may have been stopped while it started.
+        // Treat the first check as a stall: the guardian may have been stopped during startup.
         if looked_at.is_none_or(|it| now.left(it) > STOOD_STILL) {
             self.reads_until = Some(now.after(READS));
         }
@@ -126,7 +127,7 @@ impl Watch {
         Due::Wait
     }
 
-    /// How long the guardian may sleep.
+    /// Returns how long the guardian may sleep before the next check.
     pub(in crate::cli) fn rest(&self, now: Moment) -> Duration {
         let next = if self.asked {
             self.deadlines.kill_at
@@ -148,7 +149,7 @@ mod tests {
         START.after(Duration::from_secs_f64(seconds))
     }
 
-    /// What is due at a time, for a guardian that looks all the time.
+    /// Returns the action due at `seconds` for a guardian that never stalls.
     fn due(watch: &mut Watch, seconds: f64) -> Due {
         let now = at(seconds);
         watch.looked_at = Some(now);
@@ -159,7 +160,7 @@ mod tests {
         Deadlines::of(Duration::from_secs(lease), Duration::from_secs(left), START)
     }
 
-    /// For every length of a lease, the command is killed at least a second before the lease ends.
+    /// For any lease duration, the command is killed at least one second before the lease expires.
     #[test]
     fn the_command_is_killed_before_others_can_get_the_slots() {
         for lease in [15_u64, 20, 60, 3_600, 86_400] {
@@ -182,7 +183,7 @@ mod tests {
         assert_eq!(due(&mut watch, 99.0), Due::Kill);
     }
 
-    /// It was stopped, while `sluice` went on and renewed the slots.
+    /// The guardian was stopped while `sluice` kept renewing the slots.
     #[test]
     fn a_guardian_that_stood_still_first_reads_what_it_was_told_meanwhile() {
         let slept = || {
@@ -197,12 +198,12 @@ mod tests {
         assert_eq!(renewed.due(at(30.1)), Due::Wait);
         renewed.renewed(deadlines(15, 41));
         assert_eq!(renewed.due(at(30.6)), Due::Wait);
-        // If `sluice` is gone, or says nothing, the deadlines have passed.
+        // If `sluice` is gone or silent, the old deadlines apply.
         let mut alone = slept();
         alone.lost(at(30.1));
         assert_eq!(alone.due(at(30.1)), Due::Kill);
         assert_eq!(slept().due(at(31.0)), Due::Kill);
-        // It was stopped before its first look.
+        // Stopped before its first check.
         let mut new = Watch::new(deadlines(15, 13));
         assert_eq!(new.due(at(30.0)), Due::Wait);
         assert_eq!(new.due(at(31.0)), Due::Kill);

@@ -1,33 +1,37 @@
-//! Open files that this process has inherited beside its standard streams. They are meant for the command, or for the
-//! script that calls `sluice acquire`: a local lock (`flock 9`), a pipe whose reader waits for its end. A process that
-//! only watches has to let go of them, because the lock is free, and the pipe ends, when the last process has closed it.
+//! Closes inherited file descriptors other than the standard streams.
 //!
-//! Tested in `tests/it/cli`: with `flock` under `sluice acquire`, and with a pipe under `sluice run`.
+//! Such descriptors belong to the command, or to the script that called `sluice acquire`: for
+//! example a file lock (`flock 9`) or a pipe whose reader is waiting for EOF. A lock is released,
+//! and a pipe reaches EOF, only when the last process closes it, so supervising processes must not
+//! keep them open.
+//!
+//! Tested in `tests/it/cli`, with `flock` under `sluice acquire` and with a pipe under
+//! `sluice run`.
 
 use std::os::fd::RawFd;
 use std::sync::{Mutex, PoisonError};
 
 use nix::unistd::close;
 
-/// The last of the standard streams.
+/// The highest descriptor of the standard streams.
 const STANDARD_ERROR: RawFd = 2;
 
 static INHERITED: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
-/// Notes which files are open. Call this before the process opens any, and before it has other threads. `own`: files
-/// that are meant for this process.
+/// Records the currently open descriptors, except those in `own`. Must be called before the process
+/// opens any file or spawns a thread.
 pub(in crate::cli) fn note(own: &[RawFd]) {
     let listed = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     let mut open: Vec<RawFd> = listed
         .filter_map(|it| it.file_name().to_str()?.parse().ok())
         .collect();
-    // The list itself was one of them, and is closed by now.
+    // The list includes the descriptor used to read `/dev/fd`, which is closed by now.
     let is_open = |it: &RawFd| std::fs::symlink_metadata(format!("/dev/fd/{it}")).is_ok();
     open.retain(|it| *it > STANDARD_ERROR && !own.contains(it) && is_open(it));
     *INHERITED.lock().unwrap_or_else(PoisonError::into_inner) = open;
 }
 
-/// Closes the files that [`note`] has found.
+/// Closes the descriptors found by [`record_inherited`].
 pub(in crate::cli) fn let_go() {
     let inherited = std::mem::take(&mut *INHERITED.lock().unwrap_or_else(PoisonError::into_inner));
     for it in inherited {

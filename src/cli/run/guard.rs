@@ -1,16 +1,20 @@
-//! The code of the guardian's process. The guardian starts the command in the process group, session and terminal of
-//! `sluice`, and then leaves that group itself. So the command gets the signals that it would get without `sluice`, and
-//! what stops or kills `sluice` does not reach the guardian.
+//! The main loop of the guardian process.
 //!
-//! - When the command ends, the guardian reports how, and ends when `sluice` has read that. Processes that the command
-//!   leaves behind continue to run. If a signal killed the command, the report waits for them ([`super::survivors`]).
-//! - When the slots are lost, or `sluice` is gone, the guardian asks the command and all processes that it has started
-//!   to end, and kills them before others can hold the slots. It finds orphans too, even in other process groups
-//!   ([`Descendants`]). It reports processes that it may not signal ([`super::reach`]).
-//! - Signals that only `sluice` has received are passed on to the command ([`super::heard`]).
+//! The guardian spawns the command in the process group, session and terminal of `sluice`, then
+//! moves itself to a new session. The command thus receives the same signals as it would without
+//! `sluice`, while signals that stop or kill `sluice` do not reach the guardian.
 //!
-//! The guardian never talks to the cluster: slots that nothing releases become free when the lease expires. Tested as a
-//! process in `tests/it/cli/run.rs`.
+//! - When the command exits, the guardian reports its status and exits once `sluice` acknowledges
+//!   it. Processes left behind by the command keep running. If the command was killed by a signal,
+//!   the report is delayed until they exit ([`super::survivors`]).
+//! - When the slots are lost or `sluice` is gone, the guardian sends SIGTERM to the command and its
+//!   descendants, then SIGKILL before anyone else can hold the slots. This includes orphans, even
+//!   in other process groups ([`Descendants`]). Processes that cannot be signalled are reported
+//!   ([`super::signal_access`]).
+//! - Signals that reached only `sluice` are forwarded to the command ([`super::signal_log`]).
+//!
+//! The guardian never contacts the cluster: unreleased slots are freed when the lease expires.
+//! Tested end to end in `tests/it/cli/run.rs`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -39,34 +43,35 @@ use crate::cli::exit;
 use crate::cli::output;
 use crate::client::LockedName;
 
-/// Most events that are buffered.
+/// Capacity of the event channel.
 const NEWS_MAX: usize = 64;
-/// Most attempts to kill processes that do not end, and the pause between two attempts.
+/// Maximum number of SIGKILL attempts, and the interval between them.
 const KILLS_MAX: u32 = 300;
 const KILL_EVERY: Duration = Duration::from_millis(100);
-/// The pause while processes are left that may not be killed.
+/// Poll interval while waiting for a command that cannot be killed.
 const WAIT_EVERY: Duration = Duration::from_secs(1);
 
-/// The pipes of a guardian, by their numbers.
+/// The file descriptors of the guardian's pipes.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Pipes {
-    /// What it is told.
+    /// Descriptor to read control messages from.
     words: i32,
-    /// What it tells.
+    /// Descriptor to write child events to.
     steps: i32,
 }
 
-/// An event that the guardian reacts to.
+/// An input to the guardian's event loop.
 enum Heard {
     Word(Word),
-    /// `sluice` has ended.
+    /// `sluice` has exited.
     Alone,
     Child(WaitStatus),
-    /// A child has ended, and the system does not say how: by a signal without a name, or unnoticed.
+    /// A child exited with unknown status: it was killed by an unnamed signal, or its exit went
+    /// unobserved.
     Unnamed,
 }
 
-/// Runs the guardian, and returns its exit code.
+/// Runs the guardian and returns its exit code.
 pub(in crate::cli) fn run(pipes: &Pipes) -> u8 {
     let sluice = Pid::parent();
     descriptors::note(&[pipes.words, pipes.steps]);
@@ -79,14 +84,14 @@ pub(in crate::cli) fn run(pipes: &Pipes) -> u8 {
         Ok(None) => exit::FAILED,
         Err(error) => {
             output::tell(format_args!(
-                "the process that guards the command cannot work: {error}"
+                "the guardian process failed to start: {error}"
             ));
             exit::FAILED
         }
     }
 }
 
-/// Starts the command. `None` if the command cannot be started, or if no order has come.
+/// Spawns the command. Returns `None` if it cannot be spawned or no request arrives.
 fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard>)>> {
     let mut steps = open(pipes.steps, File::options().write(true))?;
     let mut input = BufReader::new(open(pipes.words, File::options().read(true))?);
@@ -95,7 +100,7 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
         return Ok(None);
     };
     processes::adopt_orphans();
-    // Until the command has ended, no other process of this pod may take over the claim.
+    // Prevent other processes in this pod from taking over the claim until the command exits.
     let name = LockedName::by(&order.claim);
     let witness = Witness::start()?;
     let command = match start(&order.command) {
@@ -109,9 +114,9 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
         }
     };
     let survivors = Survivors::new();
-    // This fails for the leader of a process group: a person has started the guardian by hand.
+    // Fails only for a process group leader, which means the guardian was started manually.
     let _ = setsid();
-    // Only the command has them from now on, so they are closed when the command closes them.
+    // Leave the command as the only owner, so that its `close` takes effect.
     descriptors::let_go();
     let (tell, news) = sync_channel(NEWS_MAX);
     let told = tell.clone();
@@ -134,7 +139,7 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
         kills: 0,
         _name: name,
     };
-    // Let go of the standard streams, so that a reader of the command's output sees its end when the command closes it.
+    // Detach from the standard streams, so that readers see EOF when the command closes them.
     if let Ok(nothing) = File::options().read(true).write(true).open("/dev/null") {
         let _ = dup2_stdin(&nothing).and_then(|()| dup2_stdout(&nothing));
         let _ = dup2_stderr(&nothing);
@@ -142,9 +147,9 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
     Ok(Some((guard, news)))
 }
 
-/// Opens an inherited pipe anew, so that the command does not inherit it.
+/// Reopens an inherited pipe with close-on-exec, so that the command does not inherit it.
 fn open(number: i32, options: &mut std::fs::OpenOptions) -> io::Result<File> {
-    // Without this flag, opening one end would wait for the other end.
+    // Without `O_NONBLOCK`, opening one end blocks until the other end is open.
     let pipe = options
         .custom_flags(OFlag::O_NONBLOCK.bits())
         .open(format!("/dev/fd/{number}"))?;
@@ -157,13 +162,13 @@ fn start(command: &[OsString]) -> io::Result<Pid> {
     let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let started = Command::new(program).args(arguments).spawn();
     let started = match started {
-        // A script without a `#!` line. Shells run such a script too.
+        // Like a shell, fall back to `sh` for a script without a `#!` line.
         Err(error) if error.raw_os_error() == Some(Errno::ENOEXEC as i32) => {
             Command::new("/bin/sh").args(command).spawn()
         }
         started => started,
     };
-    // `follow` waits for this process, because std does not report that a child was stopped.
+    // `reap_children` waits for the child instead, because std does not report stopped children.
     let pid = i32::try_from(started?.id()).map_err(io::Error::other)?;
     Ok(Pid::from_raw(pid))
 }
@@ -173,16 +178,16 @@ fn listen(words: BufReader<File>, tell: &SyncSender<Heard>) {
     let _ = tell.send(Heard::Alone);
 }
 
-/// Reports changes of the command, and reaps every process that becomes a child of this one.
+/// Reports state changes of the command, and reaps every child of this process.
 fn follow(command: Pid, tell: &SyncSender<Heard>) {
     let flags = WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
     loop {
         let news = match waitpid(None, Some(flags)) {
-            // Reporting the exit of `ps` would cause another scan, which starts `ps` again.
+            // Reporting the exit of `ps` would trigger another scan, which spawns `ps` again.
             Ok(status) if !platform::is_linux() && status.pid() != Some(command) => continue,
             Ok(status) => Heard::Child(status),
             Err(Errno::ECHILD) => {
-                // If the command has ended without a word, its exit code is not known.
+                // If the command's exit was not observed, its status is unknown.
                 let _ = tell.send(Heard::Unnamed);
                 return;
             }
@@ -195,16 +200,16 @@ fn follow(command: Pid, tell: &SyncSender<Heard>) {
     }
 }
 
-/// The guardian of a running command.
+/// The state of the guardian's event loop.
 struct Guard {
     sluice: Pid,
     command: Pid,
-    /// How the command has ended, if it has.
+    /// The command's exit status, once it has exited.
     ended: Option<Step>,
     has_told: bool,
     descendants: Descendants,
     watch: Watch,
-    /// `sluice` has reported that the slots are lost, has requested a stop, or is gone.
+    /// Whether `sluice` reported a loss, requested termination or exited.
     has_lost: bool,
     reach: Reach,
     survivors: Survivors,
@@ -238,7 +243,7 @@ impl Guard {
                         self.ended = Some(Step::Exited(i32::from(exit::FAILED)));
                     }
                 }
-                // `sluice` knows that the command has ended, and releases the slots.
+                // `sluice` acknowledged the exit and will release the slots.
                 Ok(Heard::Word(Word::Done)) => break,
                 Err(_) => {}
             }
@@ -259,13 +264,14 @@ impl Guard {
         self.tell_end();
     }
 
-    /// Starts to terminate the command and all its processes.
+    /// Begins terminating the command and its descendants.
     fn stop(&mut self) {
         self.has_lost = true;
         self.watch.lost(clock::now());
     }
 
-    /// Returns whether a signal has killed the command, and a process of it is still running.
+    /// Returns `true` if the command was killed by a signal and one of its processes is still
+    /// running.
     fn has_survivors(&mut self) -> bool {
         if self.has_told || !matches!(self.ended, Some(Step::Killed(_))) {
             return false;
@@ -280,8 +286,9 @@ impl Guard {
         true
     }
 
-    /// Reports once how the command has ended. If `sluice` is killed before it has read that, the slots are not
-    /// released in order, and the processes that the command has left behind are ended too.
+    /// Reports the command's exit status, at most once. If `sluice` is killed before acknowledging
+    /// it, the slots are not released cleanly, and the processes left behind by the command are
+    /// terminated too.
     fn tell_end(&mut self) {
         if let Some(end) = self.ended.filter(|_| !self.has_told) {
             self.has_told = true;
@@ -290,12 +297,12 @@ impl Guard {
     }
 
     fn say(&mut self, step: Step) {
-        // If `sluice` has ended, no process reads this.
+        // Fails only if `sluice` has exited.
         let _ = self.steps.write_all(&words::line(&step));
     }
 
-    /// Whether the guardian can end: the command was asked to end, and has ended with all processes that it has
-    /// started, as far as they can be ended.
+    /// Returns `true` if the guardian can exit: termination has begun, and the command and all
+    /// descendants that can be killed have exited.
     fn is_over(&mut self) -> bool {
         if self.ended.is_none() || !self.watch.has_asked() {
             return false;
@@ -303,14 +310,14 @@ impl Guard {
         self.kills > KILLS_MAX || self.left().iter().all(|it| self.reach.refused.contains(it))
     }
 
-    /// Notes which processes may not be signalled, and reports the first one.
+    /// Records the processes that cannot be signalled, and reports the first one.
     fn refused(&mut self, refused: Vec<Pid>) {
         if let Some(process) = self.reach.note(refused) {
             self.say(Step::BeyondReach(process.as_raw()));
         }
     }
 
-    /// The command and the processes that it has started, as far as they still run.
+    /// Returns the command and those of its descendants that are still running.
     fn left(&mut self) -> Vec<Pid> {
         let witness = self.witness.as_ref().map(|it| it.id());
         let mut left = self.descendants.running();
@@ -337,17 +344,17 @@ impl Guard {
         }
     }
 
-    /// The command was continued. `sluice` may have been stopped with the command, and is continued too.
+    /// Resumes `sluice` after the command was continued, since both may have been stopped together.
     fn wake(&mut self) {
         if Process::of(self.sluice).is_some_and(|it| it.is_stopped()) {
-            // The command does not need this signal.
+            // Don't forward this signal to the command.
             self.hearing
                 .hear(By::Witness, Signal::SIGCONT, clock::now());
             let _ = kill(self.sluice, Signal::SIGCONT);
         }
     }
 
-    /// Sends the command the signals that have not reached it.
+    /// Forwards the signals that did not reach the command.
     fn pass_on(&mut self) {
         let now = clock::now();
         for signal in self.heard.pending().filter_map(|it| it.try_into().ok()) {
@@ -360,8 +367,9 @@ impl Guard {
             self.hearing.hear(By::Witness, signal, now);
         }
         let group = |pid| getpgid(Some(pid)).ok();
-        // Without `sluice`, a command that has left its group would not get the signals to that group. But if `sluice`
-        // leads the group, the command would lead it, and a leader cannot leave its group.
+        // Without `sluice`, a command that left its group would miss signals sent to that group.
+        // But if `sluice` is the group leader, the command would have been the leader, and a leader
+        // cannot leave its group.
         let in_group =
             group(self.sluice) == group(self.command) || group(self.sluice) != Some(self.sluice);
         let mut before = None;
@@ -389,7 +397,8 @@ impl Guard {
             Due::Kill => {
                 let refused = processes::end(&self.left());
                 if refused.contains(&self.command) {
-                    // Wait until the command ends by itself, as its caller does without `sluice`.
+                    // Wait for the command to exit on its own, as its caller would without
+                    // `sluice`.
                     self.refused(refused);
                     return std::thread::sleep(WAIT_EVERY);
                 }

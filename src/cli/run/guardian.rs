@@ -1,10 +1,12 @@
-//! The guardian of a command, as `sluice` sees it. The guardian starts the command, reports how it ends, and stops it
-//! when the slots are lost, even if `sluice` itself was stopped or killed. The code of its process is in
-//! [`super::guard`].
+//! The parent's handle to the guardian process.
 //!
-//! The guardian is this binary, started with a hidden subcommand. It gets the command through a pipe, so its own
-//! command line does not show the command. A person who kills programs by the text of their command line, or by the
-//! name `sluice`, does not kill the guardian.
+//! The guardian spawns the command, reports its exit status, and terminates it when the slots are
+//! lost, even if `sluice` itself was stopped or killed. Its main loop is in
+//! [`super::guardian_main`].
+//!
+//! The guardian runs as a hidden subcommand of this binary, and receives the command over a pipe
+//! rather than as arguments. Killing processes by command line, or by the name `sluice`, therefore
+//! does not kill the guardian.
 
 use std::io::{self, PipeReader, PipeWriter, Write as _};
 use std::os::fd::AsRawFd as _;
@@ -23,20 +25,21 @@ use super::words::{ChildOrder, Step, Word, line, messages};
 pub(in crate::cli) const NAME: &str = "guardian";
 /// Program name (`argv[0]`) of a guardian.
 pub(in crate::cli) const PROGRAM: &str = "slots-guardian";
-/// Most reports about the command that are buffered.
+/// Capacity of the channel for child events.
 const STEPS_MAX: usize = 16;
 
-/// A guardian with its command.
+/// A handle to a running guardian.
 #[derive(Debug)]
 pub(super) struct Guardian {
     child: Child,
     input: PipeWriter,
-    /// Reports about the command. The channel closes when the guardian has ended.
+    /// Events about the command. The channel closes when the guardian exits.
     pub(super) steps: mpsc::Receiver<Step>,
 }
 
 impl Guardian {
-    /// Starts a guardian, which starts the command. If this process ends, the guardian stops the command.
+    /// Spawns a guardian, which spawns the command. If this process exits, the guardian terminates
+    /// the command.
     pub(super) fn start(order: &ChildOrder, environment: &[(&str, String)]) -> io::Result<Self> {
         let (words, mut input) = io::pipe()?;
         let (output, steps) = io::pipe()?;
@@ -52,21 +55,21 @@ impl Guardian {
         })
     }
 
-    /// Sends a message to the guardian, if it still runs.
+    /// Sends a message to the guardian, if it is still running.
     pub(super) fn say(&mut self, word: Word) {
-        // If the guardian has ended, `steps` closes.
+        // A dead guardian is detected when `events` closes.
         let _ = self.input.write_all(&line(&word));
     }
 
-    /// Whether a signal has stopped the guardian.
+    /// Returns `true` if the guardian has been stopped by a signal.
     pub(super) fn is_stopped(&self) -> bool {
         let pid = i32::try_from(self.child.id()).map(Pid::from_raw);
         let process = pid.ok().and_then(Process::of);
         process.is_some_and(|it| it.is_stopped())
     }
 
-    /// Waits until the guardian has ended, which it does by itself after the command. With `kill`, it is killed first.
-    /// Returns the signal that has ended the guardian, if any.
+    /// Waits for the guardian to exit, which it does after the command, or kills it first if `kill`
+    /// is set. Returns the signal that killed the guardian, if any.
     pub(super) fn end(mut self, kill: bool) -> Option<i32> {
         if kill {
             let _ = self.child.kill();
@@ -80,7 +83,7 @@ fn spawn(
     steps: &PipeWriter,
     environment: &[(&str, String)],
 ) -> io::Result<Child> {
-    // The guardian opens the pipes by their numbers. Its standard input and output are for the command.
+    // Pass the pipes by descriptor number, since stdin and stdout belong to the command.
     fcntl(words, FcntlArg::F_SETFD(FdFlag::empty()))?;
     fcntl(steps, FcntlArg::F_SETFD(FdFlag::empty()))?;
     itself()
@@ -92,7 +95,8 @@ fn spawn(
         .spawn()
 }
 
-/// Starts this binary again, even if its file was replaced or deleted.
+/// Returns a `Command` that re-executes this binary. On Linux this works even if the file was
+/// replaced or deleted.
 pub(in crate::cli) fn itself() -> Command {
     let path = if platform::is_linux() {
         "/proc/self/exe".into()

@@ -1,11 +1,10 @@
-//! Which processes have received a signal, and so whether the command has received it too. Pure: callers pass in the
-//! time. Tested below.
+//! Decides which signals must be forwarded to the command. Sans-IO: callers pass in the time.
 //!
-//! A signal reaches the command without our help if it was sent to the whole process group (a key of the terminal,
-//! `timeout`, a shell) or to every process (systemd, a script that walks the tree). A signal to `sluice` alone
-//! (`kill PID`, `docker stop`) has to be passed on, once. The system does not tell the two cases apart, so there is a
-//! witness: a process in the group of `sluice` that has no other purpose. A signal that the witness has received was
-//! sent to other processes too.
+//! A signal reaches the command directly if it is sent to the whole process group (a terminal key,
+//! `timeout`, a shell) or to every process (systemd, a script that walks the process tree). A
+//! signal sent only to `sluice` (`kill PID`, `docker stop`) must be forwarded exactly once. The
+//! kernel does not distinguish these cases, so an otherwise idle witness process runs in the group
+//! of `sluice`. A signal that reached the witness was also sent to other processes.
 
 use std::time::Duration;
 
@@ -13,19 +12,19 @@ use nix::sys::signal::Signal;
 
 use super::clock::Moment;
 
-/// How long it may take until a signal that is sent to one process after the other has reached them all.
+/// Time allowed for a signal that is sent to one process at a time to reach all of them.
 const SETTLE: Duration = Duration::from_millis(200);
-/// How long a signal is remembered, to recognize the same signal when another process receives it.
+/// How long a signal is retained, to correlate it with the same signal in another process.
 const EXPLAINS: Duration = Duration::from_secs(1);
-/// Most signals that are remembered. The oldest are dropped.
+/// Maximum number of retained signals. The oldest are dropped first.
 const HEARD_MAX: usize = 64;
 
-/// Which process has received a signal.
+/// The process that received a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum By {
-    /// `sluice` itself. Without it, the command would be in its place.
+    /// `sluice` itself, which stands in for the command.
     Sluice,
-    /// The guardian, which is in a process group of its own.
+    /// The guardian, which is in a separate process group.
     Guardian,
     /// The witness, which is in the process group of `sluice`.
     Witness,
@@ -36,11 +35,11 @@ struct Heard {
     by: By,
     signal: Signal,
     at: Moment,
-    /// Nothing more has to be done about this signal.
+    /// Whether the signal needs no further handling.
     settled: bool,
 }
 
-/// The signals that were received recently.
+/// A log of recently received signals.
 #[derive(Debug, Default)]
 pub(super) struct Hearing(Vec<Heard>);
 
@@ -58,20 +57,20 @@ impl Hearing {
         });
     }
 
-    /// Whether it is time to ask the witness.
+    /// Returns `true` if it is time to query the witness.
     pub(super) fn is_due(&self, now: Moment) -> bool {
         let mut waiting = self.0.iter().filter(|it| !it.settled);
         waiting.any(|it| it.at.after(SETTLE) <= now)
     }
 
-    /// How long until the witness has to be asked.
+    /// Returns the time until the witness must be queried.
     pub(super) fn rest(&self, now: Moment) -> Option<Duration> {
         let waiting = self.0.iter().filter(|it| !it.settled);
         waiting.map(|it| it.at.after(SETTLE).left(now)).min()
     }
 
-    /// The signals that the command has not received. Ask the witness before this. `in_group` means that a signal to
-    /// the group of `sluice` counts as received by the command.
+    /// Returns the signals that the command did not receive. Query the witness first. If `in_group`
+    /// is set, a signal sent to the group of `sluice` counts as received by the command.
     pub(super) fn missed(&mut self, in_group: bool, now: Moment) -> Vec<Signal> {
         let heard = self.0.clone();
         let also = |by: By, signal| heard.iter().any(|it| it.by == by && it.signal == signal);
@@ -83,7 +82,7 @@ impl Hearing {
             it.settled = true;
             let to_group = also(By::Witness, it.signal);
             let reached = to_group && (in_group || also(By::Guardian, it.signal));
-            // A signal that `sluice` and the guardian have both received is passed on once.
+            // A signal received by both `sluice` and the guardian is forwarded only once.
             let twice = it.by == By::Guardian && also(By::Sluice, it.signal);
             if !reached && !twice {
                 missed.push(it.signal);
@@ -99,8 +98,8 @@ mod tests {
 
     const TERM: Signal = Signal::SIGTERM;
 
-    /// How many signals the command is sent. Each entry is a process that receives a TERM, and the time in
-    /// milliseconds.
+    /// Returns the number of signals forwarded to the command. Each entry is a recipient of SIGTERM
+    /// and a time in milliseconds.
     fn told(heard: &[(By, u64)], in_group: bool) -> usize {
         let mut hearing = Hearing::default();
         let mut told = 0;
@@ -129,7 +128,7 @@ mod tests {
             (&[(Witness, 5), (Guardian, 20), (Sluice, 60)], true, 0),
             (&[(Sluice, 5), (Guardian, 40), (Witness, 90)], true, 0),
             (&[(Sluice, 5), (Guardian, 40), (Witness, 90)], false, 0),
-            // Sent to the job, when the command has made a group of its own, as a shell does.
+            // Sent to the job after the command created its own group, as a shell does.
             (&[(Sluice, 5), (Witness, 5)], false, 1),
             // Sent to the children of `sluice`.
             (&[(Guardian, 5)], true, 1),

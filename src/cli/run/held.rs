@@ -1,5 +1,5 @@
-//! The slots that `sluice run`, `lock` and `acquire` hold: the SDK's guard, with the facts that a command and its
-//! guardian need.
+//! The slots held by `sluice run`, `lock` and `acquire`: a wrapper around the SDK's guard that
+//! derives tokens and deadlines for the command and its guardian.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,44 +10,47 @@ use super::deadlines::Deadlines;
 use super::signals::Signals;
 use crate::client::{Slots, Token};
 
-/// Longest wait for a release when the command has ended.
+/// Timeout for releasing the slots after the command exits.
 pub(super) const DRAIN: Duration = Duration::from_secs(10);
-/// The same for slots that are held for a pod. They do not become free before the pod ends.
+/// The release timeout for slots held on behalf of a pod. Much longer, because they are otherwise
+/// not freed until the pod terminates.
 const FOR_A_POD: Duration = Duration::from_secs(3_600);
-/// The lease of slots that need no renewal.
+/// The lease duration assumed for slots that need no renewal.
 const NO_END: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// Slots and locks that the SDK holds and renews.
+/// Slots and locks held and renewed by the SDK.
 #[derive(Debug)]
 pub(in crate::cli) struct Held {
     pub(in crate::cli) slots: Slots,
     /// Namespace of the claim.
     pub(super) namespace: String,
-    /// Whether something is held, so that closing waits longer for its release.
+    /// Whether slots are held, in which case closing the client waits longer for their release.
     pub(super) granted: Arc<AtomicBool>,
 }
 
 impl Held {
-    /// Name of the claim. Empty if there is no claim.
+    /// Returns the name of the claim, or an empty string if there is none.
     pub(in crate::cli) fn claim(&self) -> String {
         self.slots.claim().unwrap_or_default()
     }
 
-    /// Fencing tokens of limits, or of locks, as a command finds them in its environment.
+    /// Returns the fencing tokens of limits, or of locks if `locks` is set, formatted for the
+    /// command's environment.
     pub(in crate::cli) fn tokens(&self, locks: bool) -> String {
         texts(&self.slots.tokens(), &self.namespace, locks)
     }
 
-    /// Until when a command may run, as far as is known now.
+    /// Returns the command's deadlines under the current lease.
     pub(in crate::cli) fn deadlines(&self) -> Deadlines {
-        // Read the clock first: a delay between these two lines then makes the deadlines earlier, not later.
+        // Read the clock first, so that a delay between these lines moves the deadlines earlier
+        // rather than later.
         let now = clock::now();
         let (left, lease) = self.slots.lease().unwrap_or((NO_END, NO_END));
         Deadlines::of(lease, left, now)
     }
 
-    /// Releases the slots, and waits for the server's answer. If the server does not answer, slots with a lease become
-    /// free when it expires. A signal ends the wait.
+    /// Releases the slots and waits for the server's response, or until a signal arrives. Without a
+    /// response, leased slots are freed when the lease expires.
     pub(in crate::cli) async fn release(self) -> Result<(), String> {
         let within = match self.slots.lease() {
             Some(_) => DRAIN,
@@ -62,9 +65,9 @@ impl Held {
         let released = tokio::select! {
             biased;
             released = self.slots.release() => released.map_err(|error| error.to_string()),
-            signal = signal => Err(format!("{signal} came before the API server answered")),
+            signal = signal => Err(format!("received {signal} before the API server responded")),
             () = tokio::time::sleep(within) => {
-                Err(format!("the API server did not answer within {} s", within.as_secs()))
+                Err(format!("the API server did not respond within {} s", within.as_secs()))
             }
         };
         self.granted.store(false, Ordering::Relaxed);
@@ -72,7 +75,8 @@ impl Held {
     }
 }
 
-/// Tokens as in `db=1795255800000042,licences/matlab=7`. A key has its namespace if that is not this one.
+/// Formats tokens as `db=1795255800000042,licences/matlab=7`. Keys outside the `own` namespace are
+/// qualified.
 fn texts(tokens: &[Token], own: &str, locks: bool) -> String {
     let of_kind = tokens.iter().filter(|it| it.lock == locks);
     let texts = of_kind.map(|it| match it.namespace == own {

@@ -1,18 +1,22 @@
-//! `sluice run` and `sluice lock`: a command that runs only while slots and locks are held.
+//! `sluice run` and `sluice lock`: run a command only while slots and locks are held.
 //!
-//! - [`ask`], [`wait`], [`warnings`]: the request, what is shown while it waits, and options without effect;
-//! - [`held`], [`backend`], [`refused`]: the slots that are held, the SDK behind them, and why a request was not
-//!   granted;
-//! - [`supervise`]: the command while it runs; [`survivors`]: its processes after it was killed;
-//! - [`guardian`], [`guard`], [`words`]: the process that starts the command, reports how it ends, and stops it in
-//!   time;
-//! - [`signals`], [`heard`], [`witness`]: which signals the command gets, and which of them have already reached it;
-//! - [`processes`], [`reach`]: the processes that the command has started, and those that may not be signalled;
-//!   [`descriptors`]: the files that are open for the command alone;
-//! - [`deadlines`], [`clock`]: until when it may run;
-//! - [`platform`]: the choice between the code paths for Linux and macOS.
+//! - [`request_args`], [`progress`], [`warnings`]: the request, progress output while waiting, and
+//!   warnings about ineffective options.
+//! - [`backend`], [`held`], [`acquire_error`]: the SDK adapter, the held slots, and acquisition
+//!   errors.
+//! - [`supervise`], [`survivors`]: supervision of the running command, and of processes that
+//!   outlive it.
+//! - [`guardian`], [`guardian_main`], [`ipc`]: the watchdog process that spawns the command,
+//!   reports its exit status, and terminates it before the lease expires.
+//! - [`signals`], [`signal_log`], [`witness`]: signal handling and forwarding without duplicates.
+//! - [`processes`], [`signal_access`]: the command's descendants, and those that cannot be
+//!   signalled.
+//! - [`descriptors`]: inherited file descriptors that belong to the command.
+//! - [`deadlines`], [`clock`]: when the command must be terminated.
+//! - [`platform`]: selects the Linux or macOS code path.
 //!
-//! The controller decides about slots, not this module. Tested on the real control plane (`tests/it/cli/run.rs`).
+//! The controller makes all decisions about slots. Tested against a real control plane in
+//! `tests/it/cli/run.rs`.
 
 pub(super) mod ask;
 pub(super) mod backend;
@@ -45,20 +49,26 @@ use ask::{RequestArgs, TermsArgs};
 use backend::Backend;
 use signals::Signals;
 
-/// The last part of the help of both subcommands.
+/// Help text shared by both subcommands.
 const ENVIRONMENT: &str = "\
-CMD gets the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLUICE_CLAIM.
-Tokens look like db=1795255800000042,matlab=1795255800000007. They grow with every grant.
-CMD runs as it would without Sluice: with the same terminal, process group and signals. `sluice` ends when CMD ends, and
-as CMD ends. The slots are released then; processes that CMD leaves behind go on.
-If a signal kills CMD, `sluice` first holds the slots until the processes that CMD started have exited, except those in their
-own session. Another Ctrl-C or TERM stops them.
-If the slots are lost, Sluice sends CMD and all that it has started a TERM, and a KILL before anyone else can get the
-slots. This works even if `sluice` itself is stopped or killed. On macOS, Sluice can miss a process whose parent exited
-within two seconds of starting it, unless `ps -E` shows SLUICE_CLAIM in its environment.
-Sluice cannot stop what runs as another user. `sluice lock production -- sudo ./deploy.sh` says so at the start, and goes on if
-the slots are lost. Start `sluice` itself with `sudo` instead.
-If you suspend CMD with Ctrl-Z, continue it before the lease expires, or it is stopped.";
+CMD receives the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLUICE_CLAIM. Tokens
+have the form db=1795255800000042,matlab=1795255800000007, and increase with every grant.
+
+CMD runs with the same terminal, process group and signals as it would without Sluice. When CMD
+exits, `sluice` releases the slots and exits with the same status; processes that CMD leaves behind
+keep running. If CMD is killed by a signal, `sluice` holds the slots until the processes that CMD
+started have exited, except those in a separate session. Another Ctrl-C or SIGTERM stops them.
+
+If the slots are lost, Sluice sends SIGTERM to CMD and all its descendants, then SIGKILL before
+anyone else can acquire the slots. This works even if `sluice` itself is stopped or killed. On
+macOS, Sluice can miss a process whose parent exited within two seconds of starting it, unless
+`ps -E` shows SLUICE_CLAIM in its environment.
+
+Sluice cannot stop processes that run as another user. `sluice lock production -- sudo ./deploy.sh`
+prints a warning at startup, and keeps running if the slots are lost. Run `sluice` itself with
+`sudo` instead.
+
+If you suspend CMD with Ctrl-Z, resume it before the lease expires, or it is terminated.";
 
 /// Arguments of `sluice run`.
 #[derive(Debug, clap::Args)]
@@ -67,7 +77,7 @@ Examples:
   sluice run --slots matlab=2,db --lock deploy-db --timeout 10m --lease 60s -- make deploy
   sluice run --slots licences/matlab --holder 'nightly report' -- ./report.sh
   sluice run --slots build --worker worker-1 --timeout 0 -- make
-  sluice run --slots db --pod -- ./serve        # in a pod, for as long as it lives
+  sluice run --slots db --pod -- ./serve    # hold the slots for the lifetime of the pod
 
 {ENVIRONMENT}
 
@@ -86,13 +96,13 @@ Examples:
   sluice lock deploy-db -- ./migrate.sh
   sluice lock schema:shared --timeout 5m -- psql -f report.sql
 
-It is `sluice run --lock NAME`.
+This is shorthand for `sluice run --lock NAME`.
 
 {ENVIRONMENT}
 
 {}", exit::HELP))]
 pub(super) struct LockArguments {
-    /// The lock, such as deploy-db, or schema:shared for a shared lock.
+    /// Lock to acquire, such as deploy-db, or schema:shared for a shared lock.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -101,16 +111,16 @@ pub(super) struct LockArguments {
     ran: Ran,
 }
 
-/// What is run, and how.
+/// The command to run and its options.
 #[derive(Debug, clap::Args)]
 struct Ran {
-    /// Holds the slots for as long as this pod lives, without renewals. A restarted container keeps them. Needs the
-    /// environment variables SLUICE_POD_NAME, SLUICE_POD_UID and SLUICE_CONTAINER.
+    /// Hold the slots for the lifetime of this pod, without renewals and across container restarts.
+    /// Requires the environment variables SLUICE_POD_NAME, SLUICE_POD_UID and SLUICE_CONTAINER.
     #[arg(long, help_heading = "Request")]
     pod: bool,
     #[command(flatten)]
     how: How,
-    /// The command, and its arguments.
+    /// Command to run, and its arguments.
     #[arg(
         value_name = "CMD",
         required = true,
@@ -120,10 +130,11 @@ struct Ran {
     command: Vec<OsString>,
 }
 
-/// How it goes about it.
+/// Output and connection options shared by the commands that acquire slots.
 #[derive(Debug, clap::Args)]
 pub(super) struct How {
-    /// Prints nothing while it waits, or if it waits in vain: the exit code says that.
+    /// Do not print progress, or an error if the slots are not granted in time; check the exit code
+    /// instead.
     #[arg(short, long, help_heading = "Options")]
     pub(super) quiet: bool,
     #[command(flatten)]
@@ -154,7 +165,7 @@ async fn run_while(asked: RequestArgs, ran: &Ran) -> Result<u8, CliError> {
         Ok(held) => supervise::supervise(held, &ran.command, &mut signals, quiet).await,
         Err(error) => Err(error.unless_quiet(quiet)),
     };
-    // If a release fails, the slots become free when the lease expires.
+    // If a release fails, the slots are freed when the lease expires.
     let _ = signals.unless_ended(backend.close()).await;
     done
 }

@@ -8,23 +8,24 @@ use std::process::{Command, Stdio};
 
 use nix::unistd::Pid;
 
-/// Makes a debug build use the portable code path on Linux. Release builds do not read it.
+/// Forces the portable code path on Linux. Ignored in release builds.
 const PORTABLE_VARIABLE: &str = "SLUICE_TEST_PORTABLE";
 
-/// Returns whether `/proc` and subreapers are available.
+/// Returns `true` if `/proc` and subreapers are available.
 pub(in crate::cli) fn is_linux() -> bool {
     let is_overridden = cfg!(debug_assertions) && std::env::var_os(PORTABLE_VARIABLE).is_some();
     cfg!(target_os = "linux") && !is_overridden
 }
 
-/// Runs a system program. Returns its process ID and its standard output, or `None` if it cannot be started.
+/// Runs a system utility. Returns its process ID and stdout, or `None` if it cannot be spawned.
 pub(super) fn output(program: &str, arguments: &[&str]) -> Option<(Pid, String)> {
     let mut child = Command::new(program)
         .args(arguments)
-        // The output must not depend on the user's settings, and the program must not look like a holder of the claim.
+        // The output must not depend on the user's settings, and the utility must not be mistaken
+        // for a process running under the claim.
         .env_clear()
         .envs([("LC_ALL", "C"), ("TZ", "UTC0")])
-        // Ctrl-C and Ctrl-Z must not reach it.
+        // Shield the utility from Ctrl-C and Ctrl-Z.
         .process_group(0)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -33,7 +34,8 @@ pub(super) fn output(program: &str, arguments: &[&str]) -> Option<(Pid, String)>
         .ok()?;
     let mut bytes = Vec::new();
     let read = child.stdout.take().map(|mut it| it.read_to_end(&mut bytes));
-    // The guardian has a thread that reaps every child. `Command::output` would then fail and discard the output.
+    // The guardian's reaper thread may collect this child first. `Command::output` would then fail
+    // and discard the output.
     let _ = child.wait();
     read?.ok()?;
     let pid = Pid::from_raw(i32::try_from(child.id()).ok()?);

@@ -1,5 +1,8 @@
-//! Processes of this machine, and which of them a command has started. These are found by their parents, and by the
-//! claim in their environment, even if they have left the command's group. Read from `/proc`, elsewhere from `ps`.
+//! Process table access: finds and signals the processes that a command has started.
+//!
+//! Processes are found by ancestry and by the claim name in their environment, even if they have
+//! left the command's process group. The table is read from `/proc` on Linux and from `ps`
+//! elsewhere.
 
 mod descendants;
 mod procfs;
@@ -16,14 +19,14 @@ use serde::{Deserialize, Serialize};
 use super::platform;
 pub(in crate::cli) use descendants::Descendants;
 
-/// How often the first process of a container looks for zombies.
+/// How often to scan for zombies when running as PID 1 of a container.
 const BURY_EVERY: Duration = Duration::from_secs(1);
 
-/// A source of information about processes. What cannot be read is empty or `None`.
+/// A source of process information. Unreadable data is returned as empty or `None`.
 trait Table: Sync {
     fn process(&self, pid: Pid) -> Option<Process>;
     fn processes(&self) -> Vec<Process>;
-    /// Returns the processes that were started with this `NAME=VALUE`.
+    /// Returns the processes whose initial environment contains this `NAME=VALUE` entry.
     fn with_variable(&self, variable: &str) -> Vec<Pid>;
     fn name(&self, pid: Pid) -> Option<String>;
     fn arguments(&self, pid: Pid) -> Vec<Vec<u8>>;
@@ -37,20 +40,20 @@ fn table() -> &'static dyn Table {
     }
 }
 
-/// One process.
+/// An entry in the process table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Process {
     pub(in crate::cli) pid: Pid,
     pub(in crate::cli) parent: Pid,
     pub(in crate::cli) group: Pid,
-    /// The foreground process group of its terminal. `None` without a terminal.
+    /// The foreground process group of the controlling terminal, if there is one.
     pub(super) foreground: Option<Pid>,
     state: char,
     /// Start time, in clock ticks since boot on Linux, and in Unix seconds elsewhere. `None` if it cannot be parsed.
     pub(in crate::cli) started: Option<u64>,
 }
 
-/// A process ID with the start time, which distinguishes the process from a later one with the same ID.
+/// A process ID and start time, which together guard against ID reuse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(in crate::cli) struct Identity(i32, Option<u64>);
 
@@ -60,7 +63,7 @@ impl Identity {
         Pid::from_raw(self.0)
     }
 
-    /// Returns whether the process exists and is not a zombie.
+    /// Returns `true` if the process exists and is not a zombie.
     pub(in crate::cli) fn is_running(self) -> bool {
         Process::of(self.pid()).is_some_and(|it| it.identity() == self && !it.has_ended())
     }
@@ -72,43 +75,43 @@ impl Process {
         Identity(self.pid.as_raw(), self.started)
     }
 
-    /// The process with this number, if it exists. A process that has ended exists until its parent has waited for it.
+    /// Returns the process with this ID, if it exists. An exited process exists until it is reaped.
     pub(in crate::cli) fn of(pid: Pid) -> Option<Self> {
         table().process(pid)
     }
 
-    /// The process as people recognize it: its number, and the name of its program where that can be read.
+    /// Returns a human-readable description: the process ID and, if readable, the program name.
     pub(in crate::cli) fn told(pid: i32) -> String {
         let name = table().name(Pid::from_raw(pid));
         let name = name.map_or_else(String::new, |it| format!(" ({it})"));
         format!("process {pid}{name}")
     }
 
-    /// Whether the process has ended. It may still be a zombie.
+    /// Returns `true` if the process has exited. It may still be a zombie.
     pub(in crate::cli) fn has_ended(&self) -> bool {
         matches!(self.state, 'Z' | 'X')
     }
 
-    /// Whether a signal has stopped the process.
+    /// Returns `true` if the process has been stopped by a signal.
     pub(super) fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
 }
 
-/// The processes that `root` has started, directly or not, and those that run under this claim. Leaves out `root`
-/// itself and processes that have ended.
+/// Returns the descendants of `root` and the processes running under `claim`, excluding `root` and
+/// exited processes.
 pub(in crate::cli) fn started_by(root: Pid, claim: &str) -> Vec<Pid> {
     Descendants::new(root, claim).running()
 }
 
-/// Returns the descendants of `roots` among `all`, without the roots.
+/// Returns the descendants of `roots` among `all`, excluding the roots.
 pub(in crate::cli) fn below(all: &[Process], roots: &[Pid]) -> Vec<Pid> {
     let mut found = roots.to_vec();
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         next = next.saturating_add(1);
         for it in all.iter().filter(|it| it.parent == parent) {
-            // The table may change while it is read, and then show a cycle.
+            // The table is not an atomic snapshot, so it may contain a cycle.
             if !found.contains(&it.pid) {
                 found.push(it.pid);
             }
@@ -117,7 +120,8 @@ pub(in crate::cli) fn below(all: &[Process], roots: &[Pid]) -> Vec<Pid> {
     found.split_off(roots.len())
 }
 
-/// Returns the running processes of a session. Empty on systems other than Linux, where polling would start `ps` each time.
+/// Returns the running processes in a session. Empty on systems other than Linux, where every poll
+/// would spawn `ps`.
 pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {
     if !platform::is_linux() {
         return Vec::new();
@@ -138,13 +142,13 @@ pub(in crate::cli) fn environment(pid: Pid) -> Vec<Vec<u8>> {
     table().environment(pid)
 }
 
-/// The processes that have started this one: its parent, the parent of that one, and so on.
+/// Returns the ancestors of this process, starting with its parent.
 pub(in crate::cli) fn above() -> Vec<Pid> {
     let all = table().processes();
     let mut found = vec![Pid::this()];
     let parent_of = |pid: Pid| Some(all.iter().find(|it| it.pid == pid)?.parent);
     while let Some(parent) = found.last().copied().and_then(parent_of) {
-        // The table may change while it is read, and then show a cycle.
+        // The table is not an atomic snapshot, so it may contain a cycle.
         if found.contains(&parent) {
             break;
         }
@@ -153,47 +157,51 @@ pub(in crate::cli) fn above() -> Vec<Pid> {
     found.split_off(1)
 }
 
-/// Processes that were started with this environment variable, as far as the caller may read that.
+/// Returns the processes that were started with this environment variable, among those whose
+/// environment is readable.
 pub(in crate::cli) fn with_variable(name: &str, value: &str) -> Vec<Pid> {
     table().with_variable(&format!("{name}={value}"))
 }
 
-/// Asks processes to end. Stopped processes are continued, so that they can react. Returns those that may not be
-/// signalled.
+/// Sends SIGTERM, followed by SIGCONT so that stopped processes can handle it. Returns the
+/// processes that cannot be signalled.
 pub(in crate::cli) fn ask(processes: &[Pid]) -> Vec<Pid> {
     let refused = send(processes, Some(Signal::SIGTERM));
     send(processes, Some(Signal::SIGCONT));
     refused
 }
 
-/// Kills processes. Returns those that may not be signalled.
+/// Sends SIGKILL. Returns the processes that cannot be signalled.
 pub(super) fn end(processes: &[Pid]) -> Vec<Pid> {
     send(processes, Some(Signal::SIGKILL))
 }
 
-/// Those of the processes that may not be signalled, because they run as another user. `sudo` starts such processes.
+/// Returns the processes that cannot be signalled because they run as another user, as under
+/// `sudo`.
 pub(in crate::cli) fn beyond_reach(processes: &[Pid]) -> Vec<Pid> {
     send(processes, None)
 }
 
 fn send(processes: &[Pid], signal: Option<Signal>) -> Vec<Pid> {
     let mut refused = processes.to_vec();
-    // Other errors mean that the process has ended meanwhile.
+    // Any other error means that the process has already exited.
     refused.retain(|pid| kill(*pid, signal) == Err(Errno::EPERM));
     refused
 }
 
-/// From now on, orphans below this process become its children, where the system can do that (Linux).
+/// Makes this process a subreaper, so that it adopts orphaned descendants (Linux only).
 pub(super) fn adopt_orphans() {
     #[cfg(target_os = "linux")]
     if platform::is_linux() {
-        // If this fails, orphans are found only by their claim.
+        // If this fails, orphans can still be found by the claim name.
         let _ = nix::sys::prctl::set_child_subreaper(true);
     }
 }
 
-/// Reaps zombies that have lost their parent, if this is the first process of a container. Our own children are reaped
-/// by the code that has started them, so only a process that is still a zombie at the second look is reaped here.
+/// Reaps orphaned zombies in the background when running as PID 1 of a container.
+///
+/// Direct children are reaped by the code that spawned them, so only a process that is a zombie in
+/// two consecutive scans is reaped here.
 pub(super) fn bury_strangers() {
     if std::process::id() != 1 {
         return;
@@ -245,12 +253,12 @@ mod tests {
         let pid = Pid::from_raw(i32::try_from(child.id()).unwrap());
         assert!(started_by(Pid::this(), "").contains(&pid));
         if cfg!(target_os = "linux") {
-            // By its claim, the process is found from any root.
+            // The claim name finds the process from any root.
             assert!(started_by(pid, "test-processes").is_empty());
             assert_eq!(started_by(Pid::from_raw(i32::MAX), "test-processes"), [pid]);
         }
         child.kill().unwrap();
-        // The child is a zombie until this process waits for it.
+        // The child is a zombie until it is reaped.
         while !Process::of(pid).unwrap().has_ended() {
             std::thread::yield_now();
         }

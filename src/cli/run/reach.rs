@@ -1,5 +1,7 @@
-//! Which processes of a command may not be signalled, because they run as another user, and when to look for them.
-//! `sudo` changes its user only after its start, and a script may call it at any time. Pure; tested below.
+//! Tracks the command's processes that cannot be signalled because they run as another user.
+//!
+//! `sudo` switches user only after it starts, and a script may call it at any time, so the check is
+//! repeated with exponential backoff.
 
 use std::time::Duration;
 
@@ -7,23 +9,23 @@ use nix::unistd::Pid;
 
 use super::clock::Moment;
 
-/// The first pause between two looks. Each pause is twice as long as the one before, because a look reads the whole table of
-/// processes.
+/// Delay before the first check. It doubles after every check, because each one scans the whole
+/// process table.
 const LOOK_AFTER: Duration = Duration::from_millis(250);
 
-/// What is known about the reach of signals.
+/// The processes known to be unsignallable, and the schedule for the next check.
 #[derive(Debug)]
 pub(super) struct Reach {
     look_at: Moment,
     pause: Duration,
-    /// The processes that could not be signalled when this was last tried.
+    /// The processes that could not be signalled on the last attempt.
     pub(super) refused: Vec<Pid>,
-    /// The process that was reported last.
+    /// The most recently reported process.
     told: Option<Pid>,
 }
 
 impl Reach {
-    /// For a command that starts now.
+    /// Creates the state for a command that starts at `now`.
     pub(super) fn new(now: Moment) -> Self {
         Self {
             look_at: now.after(LOOK_AFTER),
@@ -33,7 +35,8 @@ impl Reach {
         }
     }
 
-    /// Whether it is time to look. Later looks are not needed when something was found.
+    /// Returns `true` if a check is due, and schedules the next one. Checks stop once a process has
+    /// been reported.
     pub(super) fn is_due(&mut self, now: Moment) -> bool {
         if self.told.is_some() || now < self.look_at {
             return false;
@@ -43,7 +46,8 @@ impl Reach {
         true
     }
 
-    /// Notes which processes could not be signalled. Returns the first one, unless it was returned before.
+    /// Records the processes that could not be signalled. Returns the first one, unless it was the
+    /// last one reported.
     pub(super) fn note(&mut self, refused: Vec<Pid>) -> Option<Pid> {
         self.refused = refused;
         let first = self.refused.first().copied()?;

@@ -1,7 +1,7 @@
-//! Why slots were not granted, for a user at a shell: the reason, the flag or command that helps, and the exit code.
+//! Translates acquisition errors into an exit code and a message that suggests a flag or command.
 //!
-//! Reads limits and locks to say which of them is missing. Tested on the real control plane
-//! (`tests/it/cli/first_hour.rs`).
+//! Reads the requested limits and locks to identify a missing one. Tested against a real control
+//! plane in `tests/it/cli/first_hour.rs`.
 
 use super::ask::Ask;
 use super::backend::named;
@@ -11,7 +11,7 @@ use crate::cli::look::{Server, limits};
 use crate::client::{AcquireError, TryAcquireError};
 use crate::ledger::LimitKind;
 
-/// The error of a command whose request was not granted.
+/// Converts an SDK acquisition error into a [`CliError`].
 pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) -> CliError {
     let error = match error {
         TryAcquireError::Acquire(error) => error,
@@ -31,7 +31,7 @@ pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) 
         | AcquireError::IdConflict { .. }
         | AcquireError::Forbidden(_) => exit::REFUSED,
         AcquireError::Invalid(_) => exit::USAGE,
-        // Unavailable, cancelled, closed, and any other error that prevents a request.
+        // Unavailable, cancelled, closed, or any other error that prevents the request.
         _ => exit::FAILED,
     };
     let message = match &error {
@@ -43,17 +43,18 @@ pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) 
         }),
         AcquireError::Missing { .. } => missing(server, ask).await,
         AcquireError::Denied { reason, .. } if reason == "WorkerUnknown" => Some(format!(
-            "{ask}: this limit has slots for each worker: add --worker NAME"
+            "{ask}: this is a per-worker limit; add --worker NAME"
         )),
         AcquireError::Forbidden(_) => Some(format!(
-            "{error}; a cluster administrator can give you the role sluice-claimer"
+            "{error}; ask a cluster administrator for the sluice-claimer role"
         )),
         _ => None,
     };
     ended(code, message.unwrap_or_else(|| error.to_string()))
 }
 
-/// Why nothing is granted at all, if no controller is at work for this request.
+/// Returns a warning if no controller is serving this request, in which case nothing can be
+/// granted.
 pub(super) async fn idle(server: &Server, ask: &Ask) -> Option<String> {
     let named = ask.mentions.iter();
     let named = named.filter_map(|it| it.namespace.as_deref());
@@ -62,7 +63,7 @@ pub(super) async fn idle(server: &Server, ask: &Ask) -> Option<String> {
     warnings.into_iter().next()
 }
 
-/// Which limit or lock does not exist, and what to do.
+/// Returns a message that names the missing limit or lock and suggests a fix.
 async fn missing(server: &Server, ask: &Ask) -> Option<String> {
     for mention in &ask.mentions {
         let target = named(mention, &server.namespace);
@@ -76,12 +77,12 @@ async fn missing(server: &Server, ask: &Ask) -> Option<String> {
                 LimitKind::Lock => ("lock", "--lock"),
             };
             return Some(format!(
-                "{target} does not exist; there is a {word} of that name: write {flag} {}",
+                "{target} does not exist, but a {word} with that name does; use {flag} {}",
                 other.text()
             ));
         }
         let why = limits::missing(server, &target).await;
-        return Some(format!("{why}, and --if-missing ignore runs without it"));
+        return Some(format!("{why}; to run without it, use --if-missing ignore"));
     }
     None
 }

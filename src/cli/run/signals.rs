@@ -1,5 +1,7 @@
-//! Signals: which ones `sluice` listens to, and which ones end a wait. When a signal stops or ends the command,
-//! `sluice` stops or ends itself by the same signal, so that its caller sees what it would see of the command.
+//! Signal handling.
+//!
+//! When a signal stops or kills the command, `sluice` raises the same signal on itself, so that its
+//! caller observes the same status as it would for the command.
 
 use std::future::poll_fn;
 use std::io;
@@ -15,9 +17,10 @@ use tokio::sync::mpsc;
 use super::platform;
 use crate::cli::error::CliError;
 
-/// Most signals that are buffered.
+/// Capacity of the signal channel.
 const SIGNALS_MAX: usize = 16;
-/// Signals that a program may want to handle, and that a service manager, a terminal or a person sends.
+/// Signals commonly sent by service managers, terminals and users, which a program may want to
+/// handle.
 const HEARD: [Signal; 9] = [
     Signal::SIGHUP,
     Signal::SIGINT,
@@ -29,19 +32,20 @@ const HEARD: [Signal; 9] = [
     Signal::SIGCONT,
     Signal::SIGWINCH,
 ];
-/// Signals by which a terminal stops programs. The last two are for programs that read or write in the background.
+/// Job control stop signals. The last two are sent to background processes that use the terminal.
 const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
-/// How long a wait goes on before a signal can end it. The signal that has ended the command may arrive here a little
-/// later, and must not end the wait.
+/// Time before a signal can interrupt a wait. The signal that killed the command may reach this
+/// process slightly later, and must not interrupt it.
 pub(super) const SOON: Duration = Duration::from_secs(1);
-/// Signals within this time have come together: to a process that could not run, for example. The handler of the last one
-/// runs first, so their order is that of their numbers, in which the system delivers them.
+/// Window within which signals count as simultaneous, for example because the process was not
+/// scheduled. The kernel delivers such signals in numeric order but their handlers run in reverse,
+/// so they are sorted by number.
 const TOGETHER: Duration = Duration::from_millis(5);
-/// How often to look whether a process has taken a signal, and how many times.
+/// Interval and maximum number of polls while waiting for a signal to be delivered.
 const TAKEN_EVERY: Duration = Duration::from_millis(5);
 const TAKEN_LOOKS: u32 = 100;
 
-/// The signals that this process receives.
+/// A stream of the signals received by this process.
 #[derive(Debug)]
 pub(in crate::cli) struct Signals {
     heard: mpsc::Receiver<Signal>,
@@ -50,7 +54,7 @@ pub(in crate::cli) struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen. Signals that were ignored when this process began stay ignored (`nohup`).
+    /// Installs the signal handlers. Signals that were ignored at startup stay ignored (`nohup`).
     pub(in crate::cli) fn listen() -> Result<Self, CliError> {
         let (tell, heard) = mpsc::channel(SIGNALS_MAX);
         let ignored = ignored();
@@ -60,7 +64,8 @@ impl Signals {
             streams.push((it, signal(kind).map_err(CliError::Signal)?));
         }
         let told = tell.clone();
-        // One task for all: of several tasks that are woken together, the last one may run first.
+        // Use a single task to preserve order: of several tasks woken together, the last may run
+        // first.
         tokio::spawn(async move {
             loop {
                 let mut come = poll_fn(|context| match received(&mut streams, context) {
@@ -85,8 +90,9 @@ impl Signals {
         })
     }
 
-    /// Receives the signals that [`hold`] blocks, and passes them to the command. Before a command runs, ctrl-Z stops
-    /// this process as usual, and ignored signals stay ignored.
+    /// Spawns a thread that receives the signals blocked by [`block_forwarded`] and forwards them
+    /// to the command. While no command is running, Ctrl-Z stops this process as usual and ignored
+    /// signals stay ignored.
     pub(super) fn hear_held(&self) {
         let (tell, has_command) = (self.tell.clone(), Arc::clone(&self.has_command));
         let (held, ignores_stops) = (held(), is_in(ignored(), Signal::SIGTSTP));
@@ -103,8 +109,8 @@ impl Signals {
         });
     }
 
-    /// Notes whether a command runs. While one runs, `sluice` stops only after the command has stopped, so that an
-    /// editor can restore the terminal first.
+    /// Sets whether a command is running. While one is, `sluice` stops only after the command has
+    /// stopped, so that an editor can restore the terminal first.
     pub(super) fn for_command(&self, runs: bool) {
         self.has_command.store(runs, Ordering::Relaxed);
     }
@@ -117,7 +123,7 @@ impl Signals {
         }
     }
 
-    /// Waits for the next signal that ends a wait.
+    /// Waits for the next terminating signal.
     pub(in crate::cli) async fn end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
@@ -127,8 +133,8 @@ impl Signals {
         }
     }
 
-    /// Waits for a future that usually ends soon. If it takes longer than [`SOON`], a signal ends the wait, and the
-    /// result is `None`.
+    /// Awaits a future that usually completes quickly. After [`SIGNAL_GRACE`], a terminating signal
+    /// cancels it and `None` is returned.
     pub(super) async fn unless_ended<T>(&mut self, what: impl Future<Output = T>) -> Option<T> {
         let mut what = std::pin::pin!(what);
         if let Ok(done) = tokio::time::timeout(SOON, &mut what).await {
@@ -142,7 +148,7 @@ impl Signals {
     }
 }
 
-/// Returns whether a signal is a request to terminate.
+/// Returns `true` if `signal` is a request to terminate.
 pub(super) fn is_terminating(signal: Signal) -> bool {
     matches!(
         signal,
@@ -150,7 +156,7 @@ pub(super) fn is_terminating(signal: Signal) -> bool {
     )
 }
 
-/// The signals that have been received, each once.
+/// Returns the pending signals, each at most once.
 fn received(
     streams: &mut [(Signal, tokio::signal::unix::Signal)],
     context: &mut Context<'_>,
@@ -162,21 +168,25 @@ fn received(
     come.collect()
 }
 
-/// Makes the system report how children end. A caller may ignore CHLD, and programs inherit that: the system then forgets
-/// children as soon as they end, and no program can wait for them. The command gets the default again, as under `timeout`.
+/// Ensures that child exit statuses are reported.
+///
+/// If the caller ignores SIGCHLD, this process inherits that disposition, and the kernel discards
+/// children as soon as they exit. The command gets the default disposition, as it does under
+/// `timeout`.
 pub(in crate::cli) fn hear_children() {
-    // A handler takes the place of "ignored". If this fails, the exit code of a command may not be known.
+    // Installing a handler replaces `SIG_IGN`. If this fails, the command's exit code may be
+    // unknown.
     let _ = signal_hook::flag::register(Signal::SIGCHLD as i32, Arc::default());
 }
 
-/// Blocks the signals that are only for the command: ctrl-Z, and ignored signals, which the command may still handle.
-/// Call this in the first thread, before there are others.
+/// Blocks the signals meant only for the command: Ctrl-Z, and ignored signals, which the command
+/// may still handle. Must be called on the main thread before any other is spawned.
 pub(in crate::cli) fn hold() {
-    // If this fails, `sluice` is stopped a little earlier than its command, and passes on fewer signals.
+    // If this fails, `sluice` stops slightly before its command and forwards fewer signals.
     let _ = held().thread_block();
 }
 
-/// Undoes [`hold`] in a child process that starts other programs.
+/// Undoes [`block_forwarded`] in a child process that spawns other programs.
 pub(super) fn free() {
     let _ = HEARD
         .into_iter()
@@ -191,20 +201,21 @@ fn held() -> SigSet {
     held.chain([Signal::SIGTSTP]).collect()
 }
 
-/// Stops this process by a signal. Returns when the process is continued.
+/// Stops this process with `signal`. Returns once the process is continued.
 pub(super) fn stop(signal: Signal) {
     if signal == Signal::SIGSTOP {
         let _ = raise(signal);
         return;
     }
-    // If the signal is blocked, only this thread lets it through.
+    // If the signal is blocked, unblock it for this thread only.
     if let Ok(before) = SigSet::from(signal).thread_swap_mask(SigmaskHow::SIG_UNBLOCK) {
         let _ = raise(signal);
         let _ = before.thread_set_mask();
     }
 }
 
-/// Receives signals without an async runtime. Ignored signals stay ignored, also in programs that are started later.
+/// Installs signal handlers without an async runtime. Ignored signals stay ignored, including in
+/// programs spawned later.
 pub(super) fn hear() -> io::Result<signal_hook::iterator::Signals> {
     let ignored = ignored();
     let wanted = HEARD.into_iter().chain([Signal::SIGTSTP]);
@@ -212,8 +223,8 @@ pub(super) fn hear() -> io::Result<signal_hook::iterator::Signals> {
     signal_hook::iterator::Signals::new(wanted.map(|it| it as i32))
 }
 
-/// Receives all signals, ignored ones too, in a process that starts no others. No terminal can stop that process.
-/// Returns a mask of the signals that have come.
+/// Records all handled and stop signals, even ignored ones, in the returned bitmask. The terminal
+/// can then no longer stop this process. Only for processes that spawn no children.
 pub(super) fn hear_all() -> nix::Result<Arc<AtomicU64>> {
     let all: SigSet = HEARD.into_iter().chain(STOPS).collect();
     all.thread_block()?;
@@ -227,19 +238,20 @@ pub(super) fn hear_all() -> nix::Result<Arc<AtomicU64>> {
     Ok(mask)
 }
 
-/// Ends this process by the signal that has ended its command, so that the caller sees an interrupt as an interrupt.
-/// Returns without effect in the first process of a container, which its own signals cannot end.
+/// Terminates this process with the signal that killed its command, so that the caller observes an
+/// interrupt as such. Does nothing as PID 1 of a container, which cannot be killed by its own
+/// signals.
 pub(in crate::cli) fn end_by(signal: i32) {
     if std::process::id() == 1 {
         return;
     }
-    // A core file of `sluice` would replace that of the command.
+    // A core dump of `sluice` would overwrite that of the command.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_dumpable(false);
     let _ = signal_hook::low_level::emulate_default_handler(signal);
 }
 
-/// The signals that this process ignores, as a mask. Empty if that cannot be read.
+/// Returns the mask of signals that this process ignores, or 0 if it cannot be read.
 fn ignored() -> u64 {
     static PROBED: OnceLock<u64> = OnceLock::new();
     match platform::is_linux() {
@@ -248,8 +260,9 @@ fn ignored() -> u64 {
     }
 }
 
-/// Finds ignored signals without `/proc`, and without `sigaction`, which is unsafe. A child inherits them, and a POSIX shell
-/// cannot trap a signal that was ignored when it started. Tests start the shell through `wrapper`.
+/// Detects ignored signals without `/proc` or the unsafe `sigaction`. Children inherit ignored
+/// signals, and a POSIX shell cannot trap a signal that was ignored on entry. Tests launch the
+/// shell through `wrapper`.
 fn probe_ignored(wrapper: &[&str]) -> u64 {
     let probed = HEARD.into_iter();
     let probed = probed.filter(|it| !matches!(it, Signal::SIGCONT | Signal::SIGWINCH));
@@ -270,18 +283,18 @@ fn probe_ignored(wrapper: &[&str]) -> u64 {
     ignored.fold(0, |mask, it| mask | bit(it))
 }
 
-/// Whether a process has a handler for a signal. `None` if the system does not tell.
+/// Returns whether a process has a handler for `signal`, or `None` if unknown.
 pub(in crate::cli) fn handles(pid: nix::unistd::Pid, signal: Signal) -> Option<bool> {
     mask(&pid.to_string(), "SigCgt:").map(|mask| is_in(mask, signal))
 }
 
-/// Whether a process ignores a signal. `None` if the system does not tell.
+/// Returns whether a process ignores `signal`, or `None` if unknown.
 pub(in crate::cli) fn ignores(pid: nix::unistd::Pid, signal: Signal) -> Option<bool> {
     mask(&pid.to_string(), "SigIgn:").map(|mask| is_in(mask, signal))
 }
 
-/// Waits until a process has taken a signal, for half a second at most. Of two signals that wait for a process together,
-/// it would handle the later one first.
+/// Waits up to half a second for `signal` to be delivered to a process. If two signals were pending
+/// at the same time, the process would handle the later one first.
 pub(super) fn until_taken(pid: nix::unistd::Pid, signal: Signal) {
     let pid = pid.to_string();
     for _ in 0..TAKEN_LOOKS {
@@ -306,7 +319,7 @@ pub(super) fn is_in(mask: u64, signal: Signal) -> bool {
     mask & bit(signal) != 0
 }
 
-/// The bit of a signal in the system's masks.
+/// Returns the bit for `signal` in the kernel's signal masks.
 fn bit(signal: Signal) -> u64 {
     let place = u32::try_from(signal as i32).unwrap_or(0).saturating_sub(1);
     1_u64.checked_shl(place).unwrap_or(0)

@@ -1,9 +1,10 @@
-//! The command while it runs. `sluice` tells the guardian about signals and renewals, and stops and ends as the command
-//! does.
+//! Supervises the running command: relays signals and renewals to the guardian, and mirrors the
+//! command's stops and exit status.
 //!
-//! The guardian stops the command if the slots are lost ([`super::guardian`]). A command that runs as another user cannot
-//! be stopped: `sluice` says so as soon as it is known, and waits for the command's own end. Tested on the real control plane
-//! (`tests/it/cli/run.rs`), and compared with the same commands without `sluice` (`tests/it/cli/alike.rs`).
+//! The guardian terminates the command if the slots are lost ([`super::guardian`]). A command that
+//! runs as another user cannot be terminated, so `sluice` warns as soon as it detects one and waits
+//! for it to exit. Tested against a real control plane in `tests/it/cli/run.rs`, and compared with
+//! running the same commands directly in `tests/it/cli/transparency.rs`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -26,15 +27,15 @@ use crate::cli::output;
 
 /// How often `sluice` checks the lease.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How late a guardian may kill the command, before `sluice` kills it.
+/// How long past the deadline `sluice` waits for the guardian before killing the command itself.
 const LATE: Duration = Duration::from_millis(500);
-/// Why the slots are lost, if only the guardian knows it.
-const OVERDUE: &str = "the process that guards the command heard of no renewal in time";
-/// How long the system may take to stop or continue all processes of a job.
+/// The reason given for a loss that only the guardian detected.
+const OVERDUE: &str = "the guardian process did not receive a renewal in time";
+/// Time allowed for the kernel to stop or continue all processes of a job.
 const JOB_SETTLES: Duration = Duration::from_millis(20);
 
-/// Runs a command while slots are held, and releases them. Returns the exit code. `quiet`: does not warn of a command
-/// that could not be stopped, until it has to be.
+/// Runs a command under the held slots, releases them, and returns the exit code. If `quiet` is
+/// set, the warning about a command that cannot be stopped is deferred until the slots are lost.
 pub(super) async fn supervise(
     held: Held,
     command: &[OsString],
@@ -44,7 +45,7 @@ pub(super) async fn supervise(
     let mut run = match Run::start(&held, command, quiet) {
         Ok(run) => run,
         Err(error) => {
-            // If this fails, the slots are released because the guard is dropped.
+            // If this fails, dropping the guard releases the slots.
             let _ = held.release().await;
             return Err(error);
         }
@@ -53,11 +54,11 @@ pub(super) async fn supervise(
     let end = run.follow(&held, signals).await;
     signals.for_command(false);
     let killed = run.guardian.end(end.is_none());
-    // If `sluice` itself was stopped for a while, it learns only here that the slots are lost.
+    // If `sluice` itself was stopped for a while, this is the first place it can detect the loss.
     let loss = held.slots.check().err().map(|it| it.to_string());
     let overdue = run.is_overdue.then(|| OVERDUE.to_owned());
     if let Some(why) = run.lost.or(loss).or(overdue) {
-        // Release what may still be held.
+        // Release anything that is still held.
         drop(held);
         let message = match run.beyond_reach {
             Some((_, process)) => {
@@ -68,12 +69,12 @@ pub(super) async fn supervise(
         return Err(ended(exit::LOST, message));
     }
     let released = signals.unless_ended(held.release()).await;
-    if let Err(why) = released.unwrap_or_else(|| Err("a signal came".to_owned())) {
+    if let Err(why) = released.unwrap_or_else(|| Err("interrupted by a signal".to_owned())) {
         output::tell(format_args!(
-            "the slots could not be released, and become free when the lease expires: {why}"
+            "failed to release the slots: {why}; they are freed when the lease expires"
         ));
     }
-    // The guardian may have been ended by a signal before the command ran.
+    // A signal may have killed the guardian before the command started.
     match end.or(killed.map(Step::Killed)) {
         Some(Step::Exited(code)) => Ok(u8::try_from(code).unwrap_or(exit::FAILED)),
         Some(Step::Killed(signal)) => Err(CliError::Killed {
@@ -84,16 +85,16 @@ pub(super) async fn supervise(
     }
 }
 
-/// A running command.
+/// The supervisor's state for a running command.
 struct Run {
     guardian: Guardian,
     descendants: Descendants,
     deadlines: Deadlines,
-    /// Why the slots are lost. `None` if they are not.
+    /// The reason the slots were lost, if they were.
     lost: Option<String>,
-    /// The guardian has stopped the command, because it knew of no renewal.
+    /// Whether the guardian terminated the command because no renewal arrived in time.
     is_overdue: bool,
-    /// A process of the command that cannot be stopped, also in words.
+    /// A process of the command that cannot be signalled, and its description.
     beyond_reach: Option<(Pid, String)>,
     quiet: bool,
 }
@@ -105,7 +106,7 @@ impl Run {
             claim: held.claim(),
             command: command.to_vec(),
         };
-        // If the guardian is killed, the processes that it guards become children of this process.
+        // If the guardian is killed, this process adopts its descendants.
         processes::adopt_orphans();
         let environment = [
             ("SLUICE_TOKENS", held.tokens(false)),
@@ -113,11 +114,11 @@ impl Run {
             ("SLUICE_CLAIM", held.claim()),
         ];
         let guardian = Guardian::start(&order, &environment).map_err(|source| {
-            let why = format!("the command cannot be started: {source}; nothing was run");
+            let why = format!("failed to start the command: {source}; nothing was run");
             ended(exit::FAILED, why)
         })?;
-        // From now on only the command has the standard streams and what else was open, so they end when the command
-        // closes them.
+        // Leave the command as the only owner of stdin, stdout and the inherited descriptors, so
+        // that its `close` takes effect.
         descriptors::let_go();
         if let Ok(nothing) = File::options().read(true).write(true).open("/dev/null") {
             let _ = dup2_stdin(&nothing).and_then(|()| dup2_stdout(&nothing));
@@ -133,7 +134,8 @@ impl Run {
         })
     }
 
-    /// Follows the command until its end. Returns how it has ended, or `None` if the guardian has ended first.
+    /// Supervises the command until it exits. Returns its exit status, or `None` if the guardian
+    /// exited first.
     async fn follow(&mut self, held: &Held, signals: &mut Signals) -> Option<Step> {
         let mut lost = std::pin::pin!(held.slots.lost());
         let mut looks = tokio::time::interval(LOOK_EVERY);
@@ -163,44 +165,48 @@ impl Run {
         }
     }
 
-    /// Stops the command, because the slots are lost: it is asked to end, and killed soon.
+    /// Begins terminating the command after the slots are lost: SIGTERM now, SIGKILL shortly after.
     fn stop(&mut self, why: String) {
-        // The process may have ended meanwhile.
+        // The process may have exited since it was reported.
         let before = self.beyond_reach.take();
         self.beyond_reach = before.filter(|it| !processes::beyond_reach(&[it.0]).is_empty());
         output::tell(match &self.beyond_reach {
             Some((_, process)) => {
-                format!("the slots are lost, but {process} cannot be stopped: {why}")
+                format!("the slots were lost, but {process} cannot be stopped: {why}")
             }
-            None => format!("the slots are lost, the command is being stopped: {why}"),
+            None => format!("the slots were lost, stopping the command: {why}"),
         });
         self.deadlines = self.deadlines.cut(clock::now());
         self.lost = Some(why);
         self.guardian.say(Word::Lost);
     }
 
-    /// Notes that a process of the command cannot be stopped, and warns of it.
+    /// Records a process of the command that cannot be signalled, and warns about it.
     fn beyond_reach(&mut self, process: i32) {
         let pid = Pid::from_raw(process);
         let process = format!("{}, which runs as another user,", Process::told(process));
         if self.lost.is_some() {
-            output::tell(format_args!("{process} cannot be stopped, and goes on"));
+            output::tell(format_args!(
+                "{process} cannot be stopped and is still running"
+            ));
         } else if !self.quiet {
             output::tell(format_args!(
-                "{process} cannot be stopped by Sluice: if the slots are lost, it goes on while others hold them"
+                "{process} cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them"
             ));
         }
         self.beyond_reach = Some((pid, process));
     }
 
-    /// Checks the lease, and tells the guardian about renewals. Kills the command if the guardian is late.
+    /// Checks the lease and relays renewals to the guardian. Kills the command if the guardian
+    /// misses the deadline.
     fn look(&mut self, held: &Held) {
         self.descendants.refresh();
         if self.lost.is_some() {
             let is_late = clock::now() >= self.deadlines.kill_at.after(LATE);
-            // A guardian that works, and has reported a process that cannot be stopped, waits for that process.
+            // A healthy guardian that reported an unsignallable process is waiting for that
+            // process.
             if is_late && (self.beyond_reach.is_none() || self.guardian.is_stopped()) {
-                // The guardian must have been stopped. It is killed too.
+                // The guardian must have been stopped, so kill it too.
                 processes::end(&self.left());
             }
             return;
@@ -216,18 +222,18 @@ impl Run {
         self.descendants.running()
     }
 
-    /// Stops the command, because the guardian has ended first, by a KILL or for lack of memory. No command may run
-    /// without a guardian.
+    /// Terminates the command after the guardian died, for example from SIGKILL or the OOM killer.
+    /// A command must never run without a guardian.
     async fn unguarded(&mut self) {
         let since = clock::now();
-        // The guardian's own helper ends by itself.
+        // Give the witness time to exit on its own.
         while clock::now().left(since) < LATE {
             if self.left().is_empty() {
                 return;
             }
             tokio::time::sleep(LOOK_EVERY / 10).await;
         }
-        self.stop("the process that guards the command was killed".to_owned());
+        self.stop("the guardian process was killed".to_owned());
         let kill_at = self.deadlines.kill_at;
         processes::ask(&self.left());
         loop {
@@ -236,7 +242,7 @@ impl Run {
                 true => processes::end(&left),
                 false => Vec::new(),
             };
-            // Without its guardian, the end of a command that cannot be killed is not known.
+            // Without the guardian, the exit of a command that cannot be killed is unobservable.
             if refused == left {
                 if let Some(first) = refused.first() {
                     self.beyond_reach(first.as_raw());
@@ -248,25 +254,27 @@ impl Run {
     }
 }
 
-/// Explains why `sluice` does not exit with its command.
+/// Explains why `sluice` is still running after its command was killed.
 fn survivor(process: i32) {
     output::tell(format_args!(
-        "the command was killed, but its {} is still running; holding the slots until it exits. To stop it, press Ctrl-C or send sluice a TERM",
+        "the command was killed, but its {} is still running; holding the slots until it exits. To stop it, press Ctrl-C or send SIGTERM to sluice",
         Process::told(process)
     ));
 }
 
-/// Reports a signal to `sluice` that could not be passed on.
+/// Reports a signal that could not be forwarded to the command.
 fn unheard(signal: i32) {
     let name = Signal::try_from(signal).map_or_else(|_| signal.to_string(), |it| it.to_string());
     output::tell(format_args!(
-        "{name} was not passed on: the command runs as another user"
+        "failed to forward {name}: the command runs as another user"
     ));
 }
 
-/// Reacts to a stopped command. If the caller would see the stop without `sluice`, `sluice` stops too.
+/// Handles a stopped command. `sluice` stops too if its caller would have observed the stop when
+/// running the command directly.
 async fn stopped(signal: i32, process: i32) {
-    // A terminal may have stopped `sluice` too, and all processes may already have been continued.
+    // The terminal may have stopped `sluice` too, and the whole job may already have been
+    // continued.
     tokio::time::sleep(JOB_SETTLES).await;
     let command = Process::of(Pid::from_raw(process));
     let (Some(own), Some(command), Ok(signal)) =
@@ -275,7 +283,7 @@ async fn stopped(signal: i32, process: i32) {
         return;
     };
     let has_terminal = command.foreground == Some(command.group);
-    // A STOP is for the command alone, unless a shell waits at the terminal.
+    // SIGSTOP affects only the command, unless a shell is waiting on the terminal.
     let is_seen = match signal {
         Signal::SIGSTOP => has_terminal || own.foreground == Some(own.group),
         _ => own.foreground.is_some(),
@@ -285,8 +293,8 @@ async fn stopped(signal: i32, process: i32) {
     }
     signals::stop(signal);
     if has_terminal && own.group != command.group {
-        // The command is a shell, which has a group of its own. If the caller has given the terminal to our group, pass
-        // it on.
+        // The command is a shell with its own process group. If the caller made our group the
+        // foreground group, hand the terminal over.
         let terminal = File::options().read(true).write(true).open("/dev/tty");
         let given = terminal.ok().filter(|it| tcgetpgrp(it) == Ok(own.group));
         let _ = given.map(|it| tcsetpgrp(it, command.group));

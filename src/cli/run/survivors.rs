@@ -1,5 +1,7 @@
-//! Processes that outlive a command that was killed by a signal. The command did not choose to leave them behind, so they
-//! are still using the slots. A process in its own session is a daemon, and does not count. Tested in
+//! Tracks processes that outlive a command killed by a signal.
+//!
+//! The command did not leave them behind deliberately, so they are assumed to still be using the
+//! slots. A process in a separate session is a daemon and does not count. Tested in
 //! `tests/it/cli/outlive.rs`.
 
 use nix::unistd::{Pid, getsid};
@@ -7,7 +9,7 @@ use nix::unistd::{Pid, getsid};
 use super::clock::{self, Moment};
 use super::signals::SOON;
 
-/// The guardian's wait for such processes.
+/// The state of the guardian's wait for survivors.
 #[derive(Debug)]
 pub(super) struct Survivors {
     session: Option<Pid>,
@@ -34,13 +36,14 @@ impl Survivors {
         Some(found)
     }
 
-    /// Returns true once, when the wait has lasted long enough to need an explanation.
+    /// Returns `true` once, when the wait has lasted long enough to need an explanation.
     pub(super) fn should_report(&mut self) -> bool {
         let is_long = self.since.is_some_and(|it| clock::now() >= it.after(SOON));
         is_long && !std::mem::replace(&mut self.is_reported, true)
     }
 
-    /// Returns whether the wait was reported. An earlier signal may be the one that killed the command.
+    /// Returns `true` if the wait has been reported. A signal received before then may be the one
+    /// that killed the command.
     pub(super) fn is_reported(&self) -> bool {
         self.is_reported
     }

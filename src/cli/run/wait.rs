@@ -1,6 +1,8 @@
-//! What is shown while a request waits. A terminal has one line that is redrawn in place, with as much of the reason as
-//! fits ([`brief`]). Elsewhere, a line is printed when the reason changes. The reason comes from the SDK
-//! ([`super::backend`]), and is read every few seconds.
+//! Progress output while a request is waiting.
+//!
+//! On a terminal, a single status line is redrawn in place with as much of the reason as fits.
+//! Otherwise, a line is printed whenever the reason changes. The reason is polled from the SDK
+//! ([`super::backend`]) every few seconds.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
@@ -14,16 +16,17 @@ use super::signals::Signals;
 use crate::cli::error::CliError;
 use crate::cli::output;
 
-/// Nothing is shown before this time has passed, because most requests are granted immediately.
+/// Delay before any progress is displayed, since most requests are granted immediately.
 pub(super) const SILENT: Duration = Duration::from_secs(1);
-/// How often the line on a terminal is redrawn.
+/// How often the status line is redrawn.
 const DRAW_EVERY: Duration = Duration::from_millis(250);
-/// How often limits and locks are read.
+/// How often the requested limits and locks are read.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The spinner.
+/// The spinner frames.
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
 
-/// Waits for the result of a request, and shows why it still waits. A signal ends the wait.
+/// Awaits `future` while displaying why the request is still waiting. A terminating signal
+/// interrupts the wait.
 pub(in crate::cli) async fn shown<T>(
     what: impl Future<Output = Result<T, CliError>>,
     backend: &Backend,
@@ -47,7 +50,7 @@ pub(in crate::cli) async fn shown<T>(
             signal = signals.end() => return Err(interrupted(signal, &format!(" for {ask}"))),
             reason = &mut reading, if !quiet => {
                 line.say(&reason);
-                // The reason is empty before there is a connection.
+                // The reason is empty until connected.
                 reading.set(look_after(if reason.is_empty() { SILENT } else { LOOK_EVERY }));
             }
             _ = draws.tick(), if line.is_live() => line.draw(),
@@ -55,17 +58,17 @@ pub(in crate::cli) async fn shown<T>(
     }
 }
 
-/// The error for a wait that a signal has ended.
+/// Returns the error for a wait interrupted by `signal`.
 pub(in crate::cli) fn interrupted(signal: Signal, for_what: &str) -> CliError {
     CliError::Killed {
         signal: signal as i32,
-        message: format!("{signal} came while it waited{for_what}; nothing is held"),
+        message: format!("interrupted by {signal} while waiting{for_what}; no slots are held"),
     }
 }
 
-/// The line that is shown.
+/// The status line on stderr.
 struct Line {
-    /// The start of each reason, which repeats what was asked for.
+    /// The prefix of every reason, which repeats the request.
     repeats: String,
     since: Instant,
     terminal: bool,
@@ -122,8 +125,8 @@ impl Drop for Line {
     }
 }
 
-/// The reason without what can be missed in a line of a terminal: holders that describe themselves are not named by their
-/// claims too, whose names are long and random.
+/// Shortens a reason for the terminal by omitting the long, random claim names of holders that have
+/// a description.
 fn brief(reason: &str) -> String {
     let mut parts = reason.split("claim ");
     let mut text = parts.next().unwrap_or_default().to_owned();
@@ -139,7 +142,7 @@ fn brief(reason: &str) -> String {
     text
 }
 
-/// Splits at the bracket that closes the text.
+/// Splits `text` at the matching closing parenthesis.
 fn closed(text: &str) -> Option<(&str, &str)> {
     let mut open = 1_usize;
     let at = text.find(|it| {
@@ -154,7 +157,8 @@ fn closed(text: &str) -> Option<(&str, &str)> {
     Some((before, rest.strip_prefix(')')?))
 }
 
-/// Describes a command to people who look at the claim: only its program, without the arguments.
+/// Returns the default holder description for a command: the host and program name, without
+/// arguments.
 pub(in crate::cli) fn purpose(words: &[std::ffi::OsString]) -> String {
     let program = words.first().and_then(|it| Path::new(it).file_name());
     ask::purpose(&program.unwrap_or_default().to_string_lossy())

@@ -1,7 +1,7 @@
-//! Warnings about options that are accepted but do not have their full effect.
+//! Warnings about options that are accepted but not fully applied.
 //!
-//! They go to standard error, also with `--quiet`. A keeper has no standard error, and sends them to `sluice acquire`.
-//! Tested below, and in `tests/it/cli/options.rs`.
+//! Warnings go to stderr, even with `--quiet`. A keeper has no stderr and sends them to
+//! `sluice acquire` instead. Also tested in `tests/it/cli/options.rs`.
 
 use std::fmt;
 
@@ -15,15 +15,15 @@ use crate::cli::output;
 /// A function that displays a warning.
 pub(in crate::cli) type Warn = fn(&str);
 
-/// Prints a warning to standard error.
+/// Prints a warning to stderr.
 pub(in crate::cli) fn print(warning: &str) {
     output::tell(format_args!("warning: {warning}"));
 }
 
-/// Displays the SDK's warning that the controller has lowered the requested priority. The commands report the SDK's other
-/// problems themselves.
+/// Forwards the SDK's warning that the controller lowered the requested priority. The commands
+/// report other SDK problems themselves.
 pub(super) fn forward_from_sdk(warn: Warn) {
-    // This fails only if the warnings are forwarded already.
+    // Fails only if forwarding is already set up.
     let _ = tracing::subscriber::set_global_default(subscriber(warn));
 }
 

@@ -1,6 +1,7 @@
-//! The witness: a process in the process group of `sluice`. It receives the signals that are sent to the whole group,
-//! and reports them when asked. [`super::heard`] explains the purpose. The witness is this binary, started with a
-//! hidden subcommand.
+//! The witness: a process in the group of `sluice` that records signals sent to the whole group and
+//! reports them on request.
+//!
+//! It runs as a hidden subcommand of this binary. See [`super::signal_log`] for why it is needed.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
@@ -18,28 +19,28 @@ use crate::cli::exit;
 
 /// Name of the hidden subcommand that runs a witness.
 pub(in crate::cli) const NAME: &str = "witness";
-/// Longest time that a witness may take to start.
+/// Timeout for the witness to start.
 const BEGIN: Duration = Duration::from_secs(5);
-/// Longest wait for an answer. The witness may be stopped, together with its group.
+/// Timeout for a response. The witness may have been stopped along with its group.
 const ANSWER: Duration = Duration::from_millis(300);
 
-/// The witness process, as a guardian sees it.
+/// The guardian's handle to the witness process.
 #[derive(Debug)]
 pub(super) struct Witness {
     child: Child,
     line: UnixStream,
-    /// Number of answers that are still to come.
+    /// Number of outstanding responses.
     owed: u32,
 }
 
 impl Witness {
-    /// Starts a witness in the process group of this process. When this returns, the witness receives all signals.
+    /// Spawns a witness in this process's group. Returns once it is ready to record signals.
     pub(super) fn start() -> io::Result<Self> {
         let (line, other) = UnixStream::pair()?;
         let output = other.try_clone()?;
         let child = itself()
-            // With this name, the witness does not get signals to all programs called `sluice`: the command does not
-            // get them either.
+            // Use a different name so that, like the command, the witness does not receive signals
+            // sent to every process named `sluice`.
             .arg0("slots-witness")
             .arg(NAME)
             .env_remove("SLUICE_CLAIM")
@@ -58,7 +59,7 @@ impl Witness {
         Ok(witness)
     }
 
-    /// The signals that the witness has received since it was last asked. Empty if the witness has ended.
+    /// Returns the signals received since the last query. Empty if the witness has exited.
     pub(super) fn heard(&mut self) -> Vec<Signal> {
         let mut heard = 0;
         if self.line.write_all(b"?").is_ok() {
@@ -78,15 +79,15 @@ impl Witness {
         self.child.id()
     }
 
-    /// Ends the witness.
+    /// Kills and reaps the witness.
     pub(super) fn end(mut self) {
-        // The witness may have ended already.
+        // The witness may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// How long one thread of the witness may take to note a signal for the other thread.
+/// Time allowed for the witness's signal thread to record a signal.
 const NOTES: Duration = Duration::from_millis(10);
 
 /// Runs the witness.
@@ -97,7 +98,7 @@ pub(in crate::cli) fn run() -> u8 {
     };
     let mut asked = [0_u8; 1];
     while io::stdin().read_exact(&mut asked).is_ok() {
-        // The system has delivered the signal by now. Wait until the other thread has noted it.
+        // The kernel has delivered the signal by now. Give the signal thread time to record it.
         std::thread::sleep(NOTES);
         let answer = heard.swap(0, Ordering::SeqCst).to_le_bytes();
         let mut out = io::stdout().lock();

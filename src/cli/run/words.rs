@@ -1,4 +1,4 @@
-//! The messages between `sluice` and its helper processes. Each message is a line of JSON. Tested below.
+//! IPC between `sluice` and its helper processes, using newline-delimited JSON.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read};
@@ -9,53 +9,54 @@ use serde::{Deserialize, Serialize};
 use super::deadlines::Deadlines;
 use crate::cli::exit;
 
-/// Longest line that is read, in bytes. It has room for the longest command line of any system.
+/// Maximum line length in bytes. Large enough for the longest command line on any system.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
-/// The order to a guardian: which command to run, and until when.
+/// The first message to a guardian: the command to run and its deadlines.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct ChildOrder {
     pub(super) deadlines: Deadlines,
-    /// Name of the claim under which the command runs. Empty if there is no claim.
+    /// Name of the claim that the command runs under. Empty if there is no claim.
     pub(super) claim: String,
     /// The program and its arguments.
     pub(super) command: Vec<OsString>,
 }
 
-/// A message to a guardian that has its order, or to a watcher.
+/// A message to a guardian that has received its [`SpawnRequest`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::cli) enum Word {
-    /// A renewal was acknowledged. These are the new deadlines.
+    /// New deadlines after an acknowledged renewal.
     Until(Deadlines),
-    /// The slots are lost, so the command has to end.
+    /// The slots were lost, so the command must be terminated.
     Lost,
-    /// `sluice` has received a signal.
+    /// `sluice` received this signal.
     Signal(i32),
-    /// There is nothing left to guard.
+    /// `sluice` received the exit status, so the guardian can exit.
     Done,
 }
 
-/// A report about the command.
+/// An event about the command, sent by the guardian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Step {
-    /// A signal has stopped a process of the command.
+    /// A process of the command was stopped by a signal.
     Stopped { signal: i32, process: i32 },
-    /// The command has ended by itself, with this exit code.
+    /// The command exited with this code.
     Exited(i32),
-    /// A signal has ended the command.
+    /// The command was killed by this signal.
     Killed(i32),
-    /// This process of the command may not be signalled, so it cannot be stopped.
+    /// This process of the command cannot be signalled, and therefore cannot be terminated.
     BeyondReach(i32),
-    /// The command may not be sent this signal, which only `sluice` has received.
+    /// This signal reached only `sluice`, and permission to forward it was denied.
     Unheard(i32),
-    /// A signal has killed the command, but this process of it is still running, so the slots stay held.
+    /// The command was killed by a signal, but this descendant is still running, so the slots stay
+    /// held.
     Survivor(i32),
-    /// The command was asked to end, because no renewal has come in time.
+    /// The command is being terminated because no renewal arrived in time.
     Overdue,
 }
 
 impl Step {
-    /// The command cannot be started. The exit codes are those of a shell.
+    /// Returns the event for a command that could not be spawned, using shell exit codes.
     pub(super) fn not_started(error: &std::io::Error) -> Self {
         Self::Exited(i32::from(match error.kind() {
             std::io::ErrorKind::NotFound => exit::NOT_FOUND,
@@ -64,28 +65,28 @@ impl Step {
     }
 }
 
-/// Writes a message as a line.
+/// Encodes a message as one line.
 pub(in crate::cli) fn line(message: &impl Serialize) -> Vec<u8> {
-    // This cannot fail: texts and numbers can always be written as JSON.
+    // Serializing strings and numbers to JSON cannot fail.
     let mut line = serde_json::to_vec(message).unwrap_or_default();
     line.push(b'\n');
     line
 }
 
-/// Reads messages until the end of the input. Skips lines that cannot be parsed.
+/// Reads messages until EOF, skipping lines that cannot be parsed.
 pub(in crate::cli) fn messages<T: DeserializeOwned>(input: impl Read) -> impl Iterator<Item = T> {
     let mut input = BufReader::new(input);
     let lines = std::iter::from_fn(move || next_line(&mut input, LINE_BYTES_MAX));
     lines.filter_map(|line| serde_json::from_slice(&line).ok())
 }
 
-/// Reads the next message. `None` if it is incomplete, because its sender has ended.
+/// Reads the next message. Returns `None` if it is truncated because the sender exited.
 pub(super) fn next<T: DeserializeOwned>(input: &mut impl BufRead) -> Option<T> {
     let line = next_line(input, LINE_BYTES_MAX).filter(|it| it.ends_with(b"\n"))?;
     serde_json::from_slice(&line).ok()
 }
 
-/// Reads the next line. A line that is too long is read in several parts.
+/// Reads the next line. A line longer than `bytes_max` is returned in several chunks.
 fn next_line(input: &mut impl BufRead, bytes_max: u64) -> Option<Vec<u8>> {
     let mut line = Vec::new();
     let read = input.take(bytes_max).read_until(b'\n', &mut line);

@@ -11,7 +11,7 @@ use crate::cli::output;
 
 /// The kind of object that can require the gate.
 const VALIDATING: &str = "ValidatingAdmissionPolicyBinding";
-/// The objects that can add gates to pods, as version and kind.
+/// The version and kind of each resource that can add the gate to pods.
 const GATEKEEPERS: [(&str, &str); 3] = [
     ("v1", "MutatingAdmissionPolicyBinding"),
     ("v1beta1", "MutatingAdmissionPolicyBinding"),
@@ -27,10 +27,11 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
         match delete(client, "v1", VALIDATING, name).await {
             Ok(true) => {
                 gate_was_required = true;
-                output::say(&format!("{VALIDATING} {name} is deleted"))?;
+                output::say(&format!("{VALIDATING} {name} deleted"))?;
             }
             Ok(false) => {}
-            // The uninstall hook of an older chart does not have this permission, and must still release the pods.
+            // The uninstall hook of an older chart lacks this permission, but must still ungate the
+            // pods.
             Err(error) if error.is_forbidden() => output::tell(format!(
                 "permission denied deleting {VALIDATING} {name}; if it exists, new pods with Sluice annotations can be \
                  denied until a cluster administrator deletes it"
@@ -45,7 +46,7 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
         for (version, kind) in GATEKEEPERS {
             if delete(client, version, kind, name).await? {
                 output::say(&format!(
-                    "{kind} {name} is deleted: new pods are no longer gated"
+                    "{kind} {name} deleted; new pods are no longer gated"
                 ))?;
             }
         }
@@ -53,7 +54,7 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
     Ok(())
 }
 
-/// Deletes one object, and returns whether it existed.
+/// Deletes an object. Returns `true` if it existed.
 async fn delete(client: &Client, version: &str, kind: &str, name: &str) -> Result<bool, CliError> {
     let resource = GroupVersionKind::gvk("admissionregistration.k8s.io", version, kind);
     let api: Api<DynamicObject> = Api::all_with(client.clone(), &ApiResource::from_gvk(&resource));
@@ -61,6 +62,6 @@ async fn delete(client: &Client, version: &str, kind: &str, name: &str) -> Resul
         Ok(_) => Ok(true),
         // The object may not exist, and on some clusters its kind does not exist either.
         Err(Error::Api(status)) if status.is_not_found() => Ok(false),
-        Err(source) => Err(failed(format!("{kind} {name} cannot be deleted"), source)),
+        Err(source) => Err(failed(format!("failed to delete {kind} {name}"), source)),
     }
 }

@@ -1,4 +1,4 @@
-//! Waiting Jobs, which the command starts without their slots.
+//! Finds waiting Jobs and resumes them without slots.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::Api;
@@ -10,8 +10,8 @@ use crate::cli::error::CliError;
 use crate::cli::objects::{list_all, patch_json};
 use crate::controller::translate::{self, JobWire};
 
-/// Jobs that are suspended because they wait for their slots. If the role may not list Jobs, it belongs to an earlier
-/// release, which suspended none.
+/// Lists the Jobs that are suspended while waiting for slots. A role without permission to list
+/// Jobs belongs to an earlier release, which never suspended any.
 pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Vec<Job>, CliError> {
     let mut found = Vec::new();
     for api in apis {
@@ -23,7 +23,7 @@ pub(super) async fn waiting(apis: &[Api<Job>]) -> Result<Vec<Job>, CliError> {
     Ok(found)
 }
 
-/// How many pods the Job starts at the same time.
+/// Returns the number of pods that the Job runs in parallel.
 pub(super) fn pods(job: &Job) -> usize {
     let parallelism = job.spec.as_ref().and_then(|spec| spec.parallelism);
     usize::try_from(parallelism.unwrap_or(1)).unwrap_or(1)
@@ -38,8 +38,8 @@ fn is_waiting(job: &Job) -> bool {
     view.managed && !view.is_gate_open() && view.job.is_some_and(|job| job.suspended)
 }
 
-/// Resumes a Job, and removes our label in the same write. If the label stayed, admission would take the write for a
-/// manifest that is applied again, and would leave the Job waiting.
+/// Resumes a Job and removes Sluice's label in the same write. With the label in place, admission
+/// would treat the write as a reapplied manifest and keep the Job suspended.
 pub(super) async fn resume(client: &Client, job: &Job) -> Result<(), Error> {
     let label = format!("/metadata/labels/{}", names::MANAGED.replace('/', "~1"));
     let steps = json!([

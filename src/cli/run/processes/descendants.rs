@@ -1,7 +1,9 @@
-//! Tracks the processes of a command: the descendants of a root process, and those with the claim in their environment.
+//! Tracks a command's processes: the descendants of a root process, and those with the claim name
+//! in their environment.
 //!
-//! Without a subreaper, a process stops being a descendant when its parent exits, and macOS may hide the environment of
-//! system programs. So every process that was found once is remembered until it exits.
+//! Without a subreaper, a process stops being a descendant when its parent exits, and macOS may
+//! hide the environment of system programs. Once found, a process is therefore tracked until it
+//! exits.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,14 +11,14 @@ use std::time::{Duration, Instant};
 use super::{Identity, Pid, Process, Table, below, table};
 use crate::cli::run::platform;
 
-/// Interval between scans on systems without a subreaper. Each scan starts `ps`.
+/// Interval between scans on systems without a subreaper. Each scan spawns `ps`.
 const SCAN_EVERY: Duration = Duration::from_secs(2);
 
-/// The processes that a root process has started, directly or not.
+/// The direct and indirect children of a root process.
 pub(in crate::cli) struct Descendants {
     table: &'static dyn Table,
     root: Pid,
-    /// The name of the claim. Empty if the environment is not searched.
+    /// The claim name to search environments for. Empty to disable the search.
     claim: String,
     known: BTreeSet<Identity>,
     scanned_at: Instant,
@@ -34,7 +36,7 @@ impl Descendants {
         }
     }
 
-    /// Returns the processes that are still running, without the root.
+    /// Returns the processes that are still running, excluding the root.
     pub(in crate::cli) fn running(&mut self) -> Vec<Pid> {
         let marked = match self.claim.as_str() {
             "" => Vec::new(),
@@ -54,7 +56,7 @@ impl Descendants {
         self.scanned_at = Instant::now();
         let mut all = self.table.processes();
         if all.is_empty() {
-            // The table could not be read, which proves no exit.
+            // The table was unreadable, which does not prove that anything exited.
             return Vec::new();
         }
         let is_ours =

@@ -51,7 +51,7 @@ pub(super) fn numbers() -> impl Iterator<Item = Pid> {
 }
 
 fn parse(pid: Pid, stat: &str) -> Option<Process> {
-    // The name of the program comes before these fields, in brackets, and may contain anything.
+    // These fields follow the program name, which is in parentheses and may contain any character.
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let number = |at: usize| fields.get(at)?.parse::<i32>().ok().map(Pid::from_raw);

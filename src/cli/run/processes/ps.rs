@@ -13,7 +13,7 @@ const ENVIRONMENT: &str = if cfg!(target_os = "linux") { "e" } else { "-E" };
 /// The columns that [`parse`] expects after the process ID.
 const COLUMNS: [&str; 5] = ["ppid=", "pgid=", "tpgid=", "stat=", "lstart="];
 
-/// The process table as `ps` prints it.
+/// The process table as reported by `ps`.
 pub(super) struct Ps;
 
 impl Table for Ps {
@@ -54,9 +54,10 @@ fn words(options: &[&str]) -> Vec<Vec<u8>> {
     row.split_whitespace().map(Vec::from).collect()
 }
 
-/// Returns the ID and these columns of each selected process, except for `ps` itself.
+/// Returns the ID and `columns` of each selected process, excluding `ps` itself.
 fn rows(options: &[&str], columns: &[&str]) -> Vec<(Pid, String)> {
-    // `ps` takes the rest of an argument after `=` as a heading, so each column needs a separate option.
+    // `ps` treats everything after `=` as the column header, so each column needs a separate
+    // option.
     let columns = ["pid="].iter().chain(columns).flat_map(|it| ["-o", *it]);
     let options = options.iter().copied().chain(["-ww"]).chain(columns);
     let Some((own, text)) = platform::output("/bin/ps", &options.collect::<Vec<_>>()) else {
