@@ -1,4 +1,4 @@
-//! `sluice get`: one limit or lock, with its settings and its problems.
+//! `sluice get`: shows the settings and problems of one limit or lock.
 
 use std::fmt::Write as _;
 
@@ -31,47 +31,47 @@ pub(super) struct Arguments {
     scope: Scope,
 }
 
-/// One limit or lock in full.
+/// Details of one limit or lock.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Details {
     #[serde(flatten)]
     row: LimitRow,
-    /// Its spec, as it is on the object.
+    /// The object's spec, unmodified.
     spec: Value,
-    /// Highest fencing token given out so far.
+    /// Highest fencing token issued so far.
     last_token: u64,
-    /// Slots that were used and have yet to come back with time. Of a limit with `decay`.
+    /// Used slots that have not been refilled yet. Only for a limit with `decay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     coming_back: Option<f64>,
-    /// The reason of its quarantine, if it is in quarantine.
+    /// Reason for the quarantine. Absent if not quarantined.
     #[serde(skip_serializing_if = "Option::is_none")]
     quarantine: Option<String>,
-    /// Why this command may not understand all of its status.
+    /// A warning that the status has a newer schema version than this binary supports.
     #[serde(skip)]
     later: Option<String>,
-    /// UIDs of holders whose slots an operator released. They are not counted again.
+    /// UIDs of holders that an operator released. They are not counted again.
     released: Vec<String>,
-    /// Its conditions.
+    /// Status conditions.
     conditions: Vec<ConditionRow>,
-    /// The limits of its workers, of a family.
+    /// Per-worker limits, if this limit is a family.
     workers: Vec<LimitRow>,
 }
 
-/// One condition.
+/// A status condition.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 struct ConditionRow {
-    /// Type of the condition.
+    /// Condition type.
     #[serde(rename = "type")]
     kind: String,
-    /// True if its status is True.
+    /// Whether the condition's status is True.
     holds: bool,
-    /// Why, in one word.
+    /// Machine-readable reason in CamelCase.
     reason: String,
-    /// Why, in one or two sentences.
+    /// Human-readable message.
     message: String,
-    /// When its status last changed.
+    /// Time of the last status transition.
     since: String,
 }
 
@@ -92,7 +92,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     arguments.output.one(&details, || text(&details))
 }
 
-/// The details of a limit or lock. `siblings` are limits of the same namespace, among them those of its workers.
+/// Builds the details of a limit or lock. `siblings` are the limits of its namespace, which include
+/// its per-worker limits.
 fn details(
     kind: LimitKind,
     object: DynamicObject,
@@ -127,7 +128,7 @@ fn details(
     }
 }
 
-/// Used slots that have yet to come back. The number may have a fraction.
+/// Returns the fractional number of used slots that have not been refilled yet.
 fn coming_back(limit: &LimitObject) -> Option<f64> {
     limit.spec.read()?.decay?;
     let level = limit.status.read()?.level;
@@ -148,16 +149,18 @@ fn text(details: &Details) -> String {
     if let Some(used) = details.coming_back {
         let decay = &details.spec["decay"];
         line(format!(
-            "{used:.1} slots were used and have yet to come back, {} every {} s",
+            "{used:.1} used slots are not refilled yet (refill rate: {} every {} s)",
             decay["slots"], decay["perSeconds"]
         ));
     }
     if let Some(why) = &details.later {
-        let said = format!("its status may be shown wrongly: {why}");
+        let said = format!("the status may be displayed incorrectly: {why}");
         line(painted(&said, Tone::Notable));
     }
     if let Some(why) = &details.quarantine {
-        let said = format!("in quarantine: {why}; `sluice quarantine {here} --end` ends it");
+        let said = format!(
+            "quarantined: {why}; run `sluice quarantine {here} --end` to end the quarantine"
+        );
         line(painted(&said, Tone::Notable));
     }
     for condition in &details.conditions {
@@ -169,7 +172,7 @@ fn text(details: &Details) -> String {
     }
     if !details.released.is_empty() {
         line(format!(
-            "released by an operator, and not counted again: {}",
+            "released by an operator and no longer counted: {}",
             details.released.join(", ")
         ));
     }
@@ -188,8 +191,9 @@ fn text(details: &Details) -> String {
             rows::limit_table(&details.workers, false).trim_end()
         ));
     }
-    let more =
-        format!("\n`sluice holders {here}` lists the holders, `sluice queue {here}` the queue");
+    let more = format!(
+        "\nrun `sluice holders {here}` to list the holders, or `sluice queue {here}` to list the queue"
+    );
     line(painted(&more, Tone::Faint));
     out
 }
@@ -221,16 +225,16 @@ mod tests {
         let level = json!({"level": {"units": 150_000, "unitsPerSlot": 60_000}});
         let ten = 1_795_255_200_u64;
         for (status, seconds, in_use, shown) in [
-            (&level, 0, 3, "2.5 slots"),
-            (&level, 30, 2, "1.5 slots"),
-            (&level, 3_600, 0, "0.0 slots"),
-            (&json!({}), 0, 0, "0.0 slots"),
+            (&level, 0, 3, "2.5 used slots"),
+            (&level, 30, 2, "1.5 used slots"),
+            (&level, 3_600, 0, "0.0 used slots"),
+            (&json!({}), 0, 0, "0.0 used slots"),
         ] {
             let now = Micros((ten + seconds) * 1_000_000);
             let details = details(LimitKind::Limit, limit(status.clone()), &[], now);
             assert_eq!(details.row.in_use, in_use);
             let text = text(&details);
-            let line = format!("{shown} were used and have yet to come back, 2 every 60 s");
+            let line = format!("{shown} are not refilled yet (refill rate: 2 every 60 s)");
             assert!(text.contains(&line), "{text}");
         }
     }

@@ -1,4 +1,5 @@
-//! `sluice holders`: the holders of a limit or lock, from its status, with details from their pods, claims and Jobs.
+//! `sluice holders`: lists the holders in the status of a limit or lock, with details from their
+//! pods, claims and Jobs.
 
 use crate::cli::error::CliError;
 use crate::cli::look::request::{self, Facts};
@@ -38,7 +39,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let known = request::facts(&server.client, kind, &places).await;
         if known.len() < places.len() {
             notes.push(format!(
-                "you may not read some {}s, so their phases are missing",
+                "you do not have permission to read some {}s, so their phases are missing",
                 kind.word()
             ));
         }
@@ -47,7 +48,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
     if is_family {
         notes.push(format!(
-            "{target} is a family: the limits of its workers have the holders, and `sluice get {}` lists them",
+            "{target} is a family, so its holders are recorded in its per-worker limits; run `sluice get {}` to list those limits",
             anywhere(&target)
         ));
     }
@@ -64,7 +65,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     for (kind, until) in [
         (
             "Job",
-            "a Job that was deleted keeps its slots until its pods have ended",
+            "a deleted Job keeps its slots until its pods have terminated",
         ),
         (
             "SlotClaim",

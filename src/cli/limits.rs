@@ -1,4 +1,4 @@
-//! `sluice limits`: all limits and locks, with the numbers in their statuses.
+//! `sluice limits`: lists limits and locks with the usage recorded in their status.
 
 use crate::cli::error::CliError;
 use crate::cli::look::controllers::Controllers;
@@ -10,11 +10,11 @@ use crate::cli::output::Output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sluice limits                                  of the current namespace
-  sluice limits -A                               of every namespace
+  sluice limits                                  in the current namespace
+  sluice limits -A                               in all namespaces
   sluice limits -A -o json | jq '.items[] | select(.waiting > 0) | .key'")]
 pub(super) struct Arguments {
-    /// Limits and locks of all namespaces.
+    /// List limits and locks in all namespaces.
     #[arg(short = 'A', long)]
     all_namespaces: bool,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
         let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
         output::warn(&[format!(
-            "there are no limits and no locks{place}; `sluice create matlab --slots 3` creates a limit"
+            "no limits or locks found{place}; create a limit with `sluice create matlab --slots 3`"
         )]);
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! `sluice queue`: the requests that wait for a limit or lock, in the order in which the controller serves them.
+//! `sluice queue`: lists the requests waiting for a limit or lock, in grant order.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use crate::cli::output::{self, Format, Output};
 use crate::cli::table::{Cell, Table, Tone};
 use crate::ledger::{HolderKind, LimitKey, Micros, Span, Told, Waiter};
 
-/// A controller grants free slots within this time.
+/// The time within which a healthy controller grants free slots.
 const GRANTED_WITHIN: Span = Span::seconds(3);
 
 /// Arguments of `sluice queue`.
@@ -25,13 +25,14 @@ Examples:
   sluice queue licences/matlab
   sluice queue lock/production -o json | jq '.items | length'
 
-The queue is computed from the pods and claims that wait now. Order: priority, then the slots that the
-namespace holds (with `sharing: Fair` only), then age. Programs that keep slots for reuse go behind those that keep fewer.
-POSITION is empty for a request that cannot be granted even if slots are free; BLOCKED-BY says why.")]
+The queue is computed from the pods and claims that are currently waiting. It is ordered by priority, then by the slots that
+the namespace holds (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
+POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.")]
 pub(super) struct Arguments {
     #[command(flatten)]
     named: Named,
-    /// The controller's --max-priority: what sluice.dev/priority may ask for beyond a pod's own.
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
@@ -40,47 +41,49 @@ pub(super) struct Arguments {
     scope: Scope,
 }
 
-/// One who waits.
+/// A waiting request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct QueueRow {
-    /// Place in the queue, from 1. Absent for a request that cannot be granted even if slots are free, and where not all
-    /// that wait may be read.
+    /// Queue position, starting at 1. Absent if the request cannot be granted even when slots are
+    /// free, or if you do not have permission to read all waiting requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) position: Option<usize>,
     /// `Pod`, `SlotClaim` or `Job`.
     kind: &'static str,
-    /// Its namespace.
+    /// Namespace of the request.
     namespace: String,
-    /// Its name.
+    /// Name of the request.
     pub(super) name: String,
-    /// Its uid.
+    /// UID of the request.
     uid: String,
-    /// The limit or lock it waits for: the one asked about, or that of its worker.
+    /// Key of the limit or lock that the request is waiting for: the queried one, or one of its
+    /// per-worker limits.
     key: String,
-    /// The holder's own description (`spec.holder` of a claim). Not of a pod.
+    /// Holder description (`spec.holder`). Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<String>,
-    /// What the pod belongs to, such as `Job render`. Absent where that may not be read.
+    /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
-    /// Slots that it holds or asks for. Not of a lock.
+    /// Number of slots requested. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     slots: Option<u32>,
-    /// `exclusive` or `shared`. Only of a lock.
+    /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     mode: Option<String>,
-    /// Its priority; higher goes first.
+    /// Priority. Higher values are granted first.
     priority: i32,
-    /// Since when.
+    /// Time at which the request started waiting.
     since: String,
-    /// `Waiting`, `Granting` (its slots are free), `Aborting` (its previous grant is being cancelled).
+    /// `Waiting`, `Granting` (its slots are free) or `Aborting` (its previous grant is being
+    /// cancelled).
     state: &'static str,
-    /// Why, in one word.
+    /// Machine-readable reason in CamelCase.
     pub(super) reason: Cow<'static, str>,
-    /// Why, in one or two sentences.
+    /// Human-readable message.
     message: String,
-    /// The same without numbers, for a table.
+    /// The message without counts, for the table.
     #[serde(skip)]
     brief: String,
     #[serde(skip)]
@@ -102,11 +105,11 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let items = queue(&snapshot, &waiters);
     if !snapshot.has_read(&key) {
         return Err(CliError::Missing(format!(
-            "{key} may not be read; a cluster administrator can give you the role sluice-viewer in namespace {}",
+            "permission denied reading {key}; ask a cluster administrator for the sluice-viewer role in namespace {}",
             key.namespace
         )));
     }
-    // Requests for a limit that does not exist are shown too.
+    // A missing limit is an error only if no request is waiting for it.
     if items.is_empty() && !snapshot.limits.contains_key(&key) {
         return Err(limits::missing(&server, &key).await);
     }
@@ -119,13 +122,14 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
             if waiting > 0 && snapshot.is_partly_read(&key) {
                 return output::say(&format!(
-                    "{waiting} pods and claims wait for {key}; you may not read them"
+                    "{} waiting for {key}; you do not have permission to read the queue",
+                    words::counted(waiting, "request")
                 ));
             }
-            return output::say(&format!("no pods or claims wait for {key}"));
+            return output::say(&format!("no pods or claims are waiting for {key}"));
         }
         if let Some(how) = snapshot.limits.get(&key).and_then(rows::stands_still) {
-            output::warn(&[format!("{key} is {how}: nothing is granted")]);
+            output::warn(&[format!("{key} is {how}; nothing is being granted")]);
         }
     }
     arguments.output.list(&items, &notes, || {
@@ -133,7 +137,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     })
 }
 
-/// One row for each waiting request.
+/// Returns one row per waiting request.
 pub(super) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<QueueRow> {
     waiters.iter().map(|it| row(snapshot, it)).collect()
 }
@@ -165,8 +169,8 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
     }
 }
 
-/// Whether a request should already have left the queue, because nothing that can be seen blocks it. Then only a
-/// controller knows why the request is still there.
+/// Returns whether a request should have left the queue by now, because nothing visible blocks it.
+/// Only the controller's events can then explain the delay.
 fn should_be_gone(snapshot: &Snapshot, waiter: &Waiter) -> bool {
     let told = snapshot.ledger.told(&waiter.uid, |_| true);
     snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN

@@ -1,4 +1,4 @@
-//! Tests of the rows that `sluice queue` makes from objects.
+//! Tests for the rows of `sluice queue`.
 
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ fn rows_of(snapshot: &Snapshot, key: &str) -> Vec<QueueRow> {
     queue(snapshot, &snapshot.ledger.waiters(&key))
 }
 
-/// Position, name and reason of each row.
+/// Returns the position, name and reason of each row.
 fn shown(snapshot: &Snapshot, key: &str) -> Vec<String> {
     let rows = rows_of(snapshot, key).into_iter();
     let shown = rows.map(|it| {
@@ -166,7 +166,8 @@ fn the_queues_of_a_lock_and_a_paused_limit_show_the_reasons() {
     assert_eq!(shown(&found, "gpu"), ["1 calm LimitPaused"]);
 }
 
-/// Metrics and live pages use these numbers. A limit has no queue of requests that name it but wait for another limit.
+/// A request counts only towards the limit that blocks it, not every limit that it names. Metrics
+/// and live views use these numbers.
 #[test]
 fn a_request_counts_for_the_limit_that_it_waits_for() {
     let gpu = limit("gpu", json!({"slots": 2}), &[("holder", 2)]);

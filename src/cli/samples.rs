@@ -1,4 +1,4 @@
-//! Objects for unit tests, as an API server would show them.
+//! Fixtures for unit tests: objects as the API server would return them.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use crate::ledger::{LimitObject, Micros};
 /// The current time in tests: 2026-11-21T10:10:00Z.
 pub(in crate::cli) const NOW: Micros = Micros(1_795_255_800_000_000);
 
-/// A fenced limit of namespace `team` with these holders: name and slots.
+/// Returns a fenced limit in namespace `team`. `holders` are (name, slots) pairs.
 pub(in crate::cli) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
     let leases = holders.iter().zip(1..);
     let leases = leases.map(|((holder, slots), token)| lease(holder, token, "slots", json!(slots)));
     object("ConcurrencyLimit", name, spec, leases.collect())
 }
 
-/// A fenced lock of namespace `team` with these holders: name and mode.
+/// Returns a fenced lock in namespace `team`. `holders` are (name, mode) pairs.
 pub(in crate::cli) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) -> DynamicObject {
     let leases = holders.iter();
     let leases = leases.map(|(holder, mode)| lease(holder, 1, "mode", json!(mode)));
@@ -54,7 +54,7 @@ fn object(kind: &str, name: &str, spec: Value, leases: Vec<Value>) -> DynamicObj
     serde_json::from_value(manifest).unwrap()
 }
 
-/// A pod of namespace `team` with these annotations. It has waited since this minute after ten o'clock.
+/// Returns a gated pod in namespace `team`, created at `minute` past ten.
 pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> DynamicObject {
     serde_json::from_value(json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -69,7 +69,7 @@ pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> Dy
     .unwrap()
 }
 
-/// A claim of namespace `team`, created at this minute after ten o'clock.
+/// Returns a claim in namespace `team`, created at `minute` past ten.
 pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value) -> DynamicObject {
     serde_json::from_value(json!({
         "apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim",
@@ -82,7 +82,7 @@ pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value)
     .unwrap()
 }
 
-/// A limit or lock as controllers read it.
+/// Parses a limit or lock as the controller does.
 pub(in crate::cli) fn read(object: &DynamicObject) -> LimitObject {
     let kind = kind::spelled(&object.types.as_ref().unwrap().kind).unwrap();
     translate::limit(kind, object.clone())
@@ -92,7 +92,7 @@ pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestRead {
     pods::read(object, None).unwrap()
 }
 
-/// The snapshot that a command makes of these limits, locks and pods.
+/// Builds the snapshot that a command would read for these limits, locks and pods.
 pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
     let found = objects.iter().map(read);
     let reads: Vec<Arc<RequestRead>> = waiting.iter().map(|it| Arc::new(pod(it))).collect();
@@ -105,7 +105,7 @@ pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObje
     }
 }
 
-/// The picture of these limits, locks and pods that the live views show.
+/// Builds the live snapshot for these limits, locks and pods.
 pub(in crate::cli) fn picture(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Picture {
     Picture::new(snapshot(objects, waiting), Past::default())
 }

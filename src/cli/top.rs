@@ -1,4 +1,5 @@
-//! `sluice top`: limits, holders and queues live in a terminal, from the same views as `sluice ui`.
+//! `sluice top`: a live terminal display of limits, holders and queues, built on the same views as
+//! `sluice ui`.
 
 mod columns;
 mod screen;
@@ -21,9 +22,9 @@ use crate::cli::look::Scope;
 use crate::cli::output;
 use screen::{Key, Screen};
 
-/// Most key presses that are buffered.
+/// The capacity of the key event channel.
 const KEYS_MAX: usize = 16;
-/// How often the thread that listens for keys checks whether it can end.
+/// How often the input thread checks whether it should exit.
 const LISTEN: Duration = Duration::from_millis(100);
 
 /// Arguments of `sluice top`.
@@ -33,15 +34,16 @@ Examples:
   sluice top
   sluice top -A --interval 5
 
-Keys: up and down choose a row, Enter opens it, Escape goes back, / searches, q ends it.")]
+Keys: Up/Down to select a row, Enter to open it, Escape to go back, / to search, q to quit.")]
 pub(super) struct Arguments {
-    /// Limits and locks of all namespaces.
+    /// Show limits and locks in all namespaces.
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Shortest time between updates, in seconds.
+    /// Minimum interval between updates, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     interval: u16,
-    /// The controller's --max-priority: what sluice.dev/priority may ask for beyond a pod's own.
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
@@ -50,14 +52,14 @@ pub(super) struct Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let unusable = match output::can_redraw() {
-        _ if !io::stdout().is_terminal() => Some("standard output is none"),
-        false => Some("by TERM, this one knows no escape sequences"),
+        _ if !io::stdout().is_terminal() => Some("standard output is not a terminal"),
+        false => Some("TERM indicates that this terminal does not support escape sequences"),
         true => None,
     };
     if let Some(why) = unusable {
         return Err(CliError::Terminal(io::Error::other(why)));
     }
-    // Connect before the terminal is taken over, so that an error is printed as usual.
+    // Connect before entering raw mode, so that errors print normally.
     let live = Live::begin(&arguments.scope, arguments.max_priority).await?;
     let asked = (!arguments.all_namespaces).then_some(&*live.namespace);
     let namespace = live.shown(asked);
@@ -83,7 +85,7 @@ async fn show(
     every: Duration,
 ) -> Result<(), CliError> {
     let (heard, mut keys) = mpsc::channel(KEYS_MAX);
-    // This is a thread, because reading keys blocks. It ends when the receiver is dropped.
+    // Reading keys blocks, so it needs a thread. The thread exits when the receiver is dropped.
     std::thread::spawn(move || listen(&heard));
     let mut pictures = pictures.look();
     let mut next = Instant::now();
@@ -121,7 +123,7 @@ async fn show(
     }
 }
 
-/// Passes key presses on. Reports a new size of the terminal as a key that does nothing.
+/// Forwards key presses. A terminal resize is sent as a null key, to trigger a redraw.
 fn listen(heard: &mpsc::Sender<KeyEvent>) {
     while !heard.is_closed() {
         let event = match event::poll(LISTEN) {

@@ -1,5 +1,7 @@
-//! `sluice ui`: a page on this machine that shows limits, holders and queues live. The command reads with the rights of
-//! its user, and never writes to the cluster. Tested in a browser (`tests/it/cli/ui.rs`).
+//! `sluice ui`: serves a local web page with a live view of limits, holders and queues.
+//!
+//! The command uses the user's credentials and never writes to the cluster. Tested in a browser by
+//! `tests/it/cli/ui.rs`.
 
 mod admit;
 mod paths;
@@ -21,13 +23,13 @@ use serve::Site;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sluice ui                      prints a link; open it in your browser
-  sluice ui -n team              only limits, pods and claims of one namespace
-  sluice ui --port 8090          for `ssh -L 8090:127.0.0.1:8090 HOST`
+  sluice ui                      print a link to open in your browser
+  sluice ui -n team              show only the limits, pods and claims of one namespace
+  sluice ui --port 8090          use a fixed port, for `ssh -L 8090:127.0.0.1:8090 HOST`
 
-The page can be opened on this machine only, and only with the link that is printed. It changes nothing in the cluster.")]
+The page is read-only, and is accessible only from this machine and only with the printed link.")]
 pub(super) struct Arguments {
-    /// Port on 127.0.0.1; by default any that is free.
+    /// Port to listen on at 127.0.0.1. Defaults to any free port.
     #[arg(
         long,
         value_name = "PORT",
@@ -35,7 +37,8 @@ pub(super) struct Arguments {
         hide_default_value = true
     )]
     port: u16,
-    /// The controller's --max-priority: what sluice.dev/priority may ask for beyond a pod's own.
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
@@ -53,7 +56,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let token = token()?;
     output::say(&format!("http://{address}/#token={token}"))?;
     output::warn(&[
-        "open this link in your browser. It is for you alone, and ends with this command (Ctrl+C)"
+        "open this link in your browser. Do not share it; it is valid until this command exits (Ctrl+C)"
             .to_owned(),
     ]);
     let site = Site {
@@ -66,7 +69,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The secret in the link: 128 random bits. The page sends this token to prove that its user has the link.
+/// Generates the 128-bit access token that is embedded in the link. The page sends it as a bearer
+/// token.
 fn token() -> Result<String, CliError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| CliError::Random(error.to_string()))?;

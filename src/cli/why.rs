@@ -1,4 +1,5 @@
-//! `sluice why`: why a pod, claim or Job waits, what it holds, how it has ended, or why Sluice does not manage it.
+//! `sluice why`: explains why a pod, claim or Job is waiting, what it holds, how it finished, or
+//! why Sluice does not manage it.
 
 mod limit;
 mod subject;
@@ -23,20 +24,21 @@ use crate::ledger::{Ask, HolderKind};
 Examples:
   sluice why render-2whwv
   sluice why -n team pod/render-2whwv
-  sluice why job/render                  the Job, or its pod that has waited longest
+  sluice why job/render                  explain the Job, or its longest-waiting pod
   sluice why claim/nightly-import
-  sluice why lock/production             holders of a lock (or of climit/NAME) that have a problem
+  sluice why lock/production             list unhealthy holders of a lock (or of climit/NAME)
   sluice why render-2whwv -o json | jq -r .reason
 
 The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
 For a limit or lock, the JSON has only kind, namespace, name, reason, message and notes.")]
 pub(super) struct Arguments {
-    /// The pod or claim: NAME, pod/NAME, claim/NAME, or a workload such as job/NAME or deploy/NAME, also as kubectl
-    /// prints it (deployment.apps/NAME). A NAME alone is a pod if there is one, else a claim. Or a limit or lock:
-    /// climit/NAME, lock/NAME.
+    /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
+    /// deployment.apps/NAME), or a limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a
+    /// pod if one exists, otherwise to a claim.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
-    /// The controller's --max-priority: what sluice.dev/priority may ask for beyond a pod's own.
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_priority: Option<i32>,
     #[command(flatten)]
@@ -87,7 +89,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         .one(&answer, || text(&answer, &snapshot, &read))
 }
 
-/// The namespace `own`, and the namespaces of all limits and locks that a request names or was granted.
+/// Returns `current` plus the namespaces of all limits and locks that a request names or was
+/// granted.
 fn named_by(pod: &RequestRead, own: &str) -> BTreeSet<String> {
     let mut namespaces = BTreeSet::from([own.to_owned()]);
     if let Ask::Wants(wants) = &pod.view.ask {
@@ -114,10 +117,10 @@ fn text(answer: &Answer, snapshot: &Snapshot, pod: &RequestRead) -> String {
     // Writing to a String cannot fail.
     let _ = write!(out, "\n{}\n", printable(&answer.message));
     if let Some(command) = &answer.command {
-        let _ = writeln!(out, "to solve it: {command}");
+        let _ = writeln!(out, "suggested fix: {command}");
     }
     if let Some(holder) = &answer.holder {
-        let _ = writeln!(out, "asked for by {holder}");
+        let _ = writeln!(out, "requested by {holder}");
     }
     if answer.limits.is_empty() {
         return out;

@@ -1,5 +1,5 @@
-//! Checks that admission works, by creating two pods as a dry run: one with a valid request, one with an invalid
-//! request.
+//! Checks admission by creating two pods in dry-run mode: one with a valid request and one with an
+//! invalid request.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Error;
@@ -27,8 +27,8 @@ pub(super) async fn all(site: &Site, release: Option<&Release>) -> [Finding; 2] 
     ]
 }
 
-/// Creates a pod as a dry run. The pod meets the strictest Pod Security Standard, and names the resources that quotas
-/// ask for.
+/// Creates a pod in dry-run mode. The pod meets the `restricted` Pod Security Standard and sets the
+/// resource requests and limits that quotas require.
 async fn create(asked: &Site, namespace: &str, slots: &str) -> Result<Pod, Error> {
     let few = json!({"cpu": "1m", "memory": "1Mi"});
     let pod = json!({
@@ -64,14 +64,12 @@ fn judge_gates(
     match answer {
         Ok(pod) if is_gated(&pod) => Finding::ok(
             check,
-            format!(
-                "a pod that asks for slots gets its gate{by} (dry run in namespace {namespace})"
-            ),
+            format!("pods that request slots are gated{by} (dry run in namespace {namespace})"),
         ),
         Ok(_) => Finding::failed(
             check,
             format!(
-                "a pod that asks for slots is created without a gate in namespace {namespace}, and would run at once"
+                "pods that request slots are created without a gate in namespace {namespace} and would start immediately"
             ),
             install,
         ),
@@ -87,7 +85,7 @@ fn judge_gates(
             )
         }
         Err(Error::Api(status)) if is_missing_gate_denial(&status.message) => {
-            let found = "nothing gates pods, so those without a gate of their own are refused";
+            let found = "nothing adds the scheduling gate, so pods that do not set it themselves are denied";
             Finding::failed(check, found, install)
         }
         Err(error) => Finding::unanswered(check, &error),
@@ -99,13 +97,13 @@ fn judge_guards(answer: Result<Pod, Error>) -> Finding {
     match answer {
         Ok(_) => Finding::failed(
             check,
-            "malformed requests are not refused, and users who may edit pods can take slots",
+            "malformed requests are not denied, and users with permission to edit pods can take slots",
             "install the chart with admission.guards=true",
         ),
         Err(Error::Api(status)) if status.message.contains("ValidatingAdmissionPolicy") => {
-            Finding::ok(check, "malformed requests are refused")
+            Finding::ok(check, "malformed requests are denied")
         }
-        // The check `admission` reports this error, so this check only says that its own result is unknown.
+        // The `admission` check already reports this error as a failure.
         Err(error) => Finding {
             result: super::Verdict::Unknown,
             ..Finding::ok(check, refusal::said(&error))

@@ -1,5 +1,5 @@
-//! What an installation needs: a server that is new enough, a way to gate pods, and the rights to create what the chart
-//! brings.
+//! Preflight checks: server version, a mechanism to gate pods, and permission to create the chart's
+//! resources.
 
 use k8s_openapi::api::authorization::v1::{SelfSubjectAccessReview, SelfSubjectAccessReviewSpec};
 use kube::api::{Api, PostParams};
@@ -10,17 +10,17 @@ use super::rights::attributes;
 use super::{Finding, Site};
 use crate::cli::error::{CliError, failed};
 
-/// The oldest supported version, as major and minor.
+/// The minimum supported Kubernetes version, as (major, minor).
 const OLDEST: (u32, u32) = (1, 33);
-/// Group of everything about admission.
+/// The API group of admission policies and webhooks.
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
-/// File that people without Helm apply, if the cluster serves version v1 of mutating admission policies.
+/// The manifest to apply without Helm if the cluster serves v1 mutating admission policies.
 pub(super) const NEWER: &str = "install.yaml";
-/// File that people without Helm apply to older clusters.
+/// The manifest to apply without Helm on older clusters.
 pub(super) const OLDER: &str = "install-before-1.36.yaml";
 
-/// What the chart creates for the whole cluster, as group and resource.
+/// The chart's cluster-scoped resources, as (group, resource).
 const FOR_THE_CLUSTER: [(&str, &str); 6] = [
     ("apiextensions.k8s.io", "customresourcedefinitions"),
     ("rbac.authorization.k8s.io", "clusterroles"),
@@ -29,7 +29,7 @@ const FOR_THE_CLUSTER: [(&str, &str); 6] = [
     (ADMISSION, "validatingadmissionpolicies"),
     (ADMISSION, "validatingadmissionpolicybindings"),
 ];
-/// What the chart creates in its own namespace.
+/// The chart's namespaced resources, as (group, resource).
 const IN_ITS_NAMESPACE: [(&str, &str); 5] = [
     ("apps", "deployments"),
     ("", "serviceaccounts"),
@@ -38,36 +38,35 @@ const IN_ITS_NAMESPACE: [(&str, &str); 5] = [
     ("rbac.authorization.k8s.io", "rolebindings"),
 ];
 
-/// What will add the gate to pods.
+/// The mechanism that adds the scheduling gate to pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Gatekeeper {
     Policies(&'static str),
     Webhook,
 }
 
-/// The server's version. Without an answer to this no other check makes sense.
+/// Checks the server version. A failed request is fatal, since every other check needs the server.
 pub(super) async fn server(asked: &Site) -> Result<Finding, CliError> {
     let version = asked.client.apiserver_version().await;
-    let version =
-        version.map_err(|source| failed("the server does not say its version", source))?;
+    let version = version.map_err(|source| failed("failed to get the server version", source))?;
     let (major, minor) = (number(&version.major), number(&version.minor));
     let found = format!("Kubernetes {}", version.git_version);
     if (major, minor) >= OLDEST {
         return Ok(Finding::ok("server", found));
     }
     let (major, minor) = OLDEST;
-    let remedy = format!("Sluice needs {major}.{minor} or newer; upgrade the cluster");
+    let remedy = format!("Sluice requires {major}.{minor} or newer; upgrade the cluster");
     Ok(Finding::failed("server", found, remedy))
 }
 
-/// The number at the start of a text: some vendors write `34+`.
+/// Parses the leading digits of a version component. Some vendors report `34+`.
 fn number(text: &str) -> u32 {
     let end = text.find(|it: char| !it.is_ascii_digit());
     let digits = text.get(..end.unwrap_or(text.len()));
     digits.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
-/// The other checks before an installation into this namespace.
+/// Runs the remaining preflight checks for an installation into `namespace`.
 pub(super) async fn all(asked: &Site, namespace: &str) -> Vec<Finding> {
     let gatekeeper = gatekeeper(&asked.client).await;
     let shown = match &gatekeeper {
@@ -81,7 +80,7 @@ pub(super) async fn all(asked: &Site, namespace: &str) -> Vec<Finding> {
         Ok(Gatekeeper::Webhook) => Finding::ok(
             "admission",
             format!(
-                "pods will be gated by a webhook in the controller, as this server has no mutating admission policies; API servers must reach port 10250 of its pods ({WEBHOOK_VALUES}); without Helm, apply {OLDER}"
+                "pods will be gated by a webhook in the controller, because this server does not support mutating admission policies; API servers must be able to reach port 10250 of the controller's pods ({WEBHOOK_VALUES}); without Helm, apply {OLDER}"
             ),
         ),
         Err(error) => Finding::unanswered("admission", error),
@@ -89,7 +88,7 @@ pub(super) async fn all(asked: &Site, namespace: &str) -> Vec<Finding> {
     vec![shown, rights(asked, gatekeeper.ok(), namespace).await]
 }
 
-/// Finds out what will gate pods, by the same rule as `admission.policy: auto` of the chart.
+/// Detects the gate mechanism, using the same rule as the chart's `admission.policy: auto`.
 async fn gatekeeper(client: &Client) -> Result<Gatekeeper, Error> {
     for version in ["v1", "v1beta1"] {
         let group = format!("{ADMISSION}/{version}");
@@ -106,7 +105,7 @@ async fn gatekeeper(client: &Client) -> Result<Gatekeeper, Error> {
     Ok(Gatekeeper::Webhook)
 }
 
-/// Whether the caller may create what the chart brings.
+/// Checks that the user has permission to create the chart's resources.
 async fn rights(asked: &Site, gatekeeper: Option<Gatekeeper>, namespace: &str) -> Finding {
     let gates: &[&str] = match gatekeeper {
         Some(Gatekeeper::Policies(_)) => &[
@@ -129,13 +128,16 @@ async fn rights(asked: &Site, gatekeeper: Option<Gatekeeper>, namespace: &str) -
         }
     }
     if missing.is_empty() {
-        let found = format!("you may install the chart into namespace {namespace}");
+        let found = format!("you have permission to install the chart into namespace {namespace}");
         return Finding::ok("rights", found);
     }
     Finding::failed(
         "rights",
-        format!("you may not create {}", missing.join(", ")),
-        "let an administrator of the cluster install the chart",
+        format!(
+            "you do not have permission to create {}",
+            missing.join(", ")
+        ),
+        "ask a cluster administrator to install the chart",
     )
 }
 

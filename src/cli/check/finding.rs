@@ -1,4 +1,4 @@
-//! The result of a check, and the table that shows all results. Pure; tested below.
+//! Check results and their table output.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::cli::refusal;
 use crate::cli::table::{Cell, Table, Tone};
 
-/// How a check ended.
+/// The outcome of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) enum Verdict {
@@ -16,18 +16,18 @@ pub(in crate::cli) enum Verdict {
     Unknown,
 }
 
-/// What a check has found.
+/// The result of one check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct Finding {
-    /// `ok`, `warning`, `failed`, or `unknown` if you may not make the check.
+    /// `ok`, `warning`, `failed`, or `unknown` if you do not have permission to run the check.
     #[schemars(with = "String")]
     pub(super) result: Verdict,
-    /// What was checked, in one word that does not change.
+    /// Stable one-word identifier of the check.
     pub(super) check: &'static str,
-    /// What was found.
+    /// Description of the result.
     pub(super) found: String,
-    /// What to do about it. Absent when all is well.
+    /// Suggested fix. Absent if no action is needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) remedy: Option<String>,
 }
@@ -65,7 +65,8 @@ impl Finding {
         }
     }
 
-    /// The server answered the check with an error.
+    /// Creates a finding for a failed API request: `Unknown` if permission was denied, otherwise
+    /// `Failed`.
     pub(super) fn unanswered(check: &'static str, error: &kube::Error) -> Self {
         let said = refusal::said(error);
         let result = match error {
@@ -79,7 +80,7 @@ impl Finding {
     }
 }
 
-/// A table with one line for each finding.
+/// Renders a table with one row per finding.
 pub(super) fn table(findings: &[Finding]) -> String {
     let mut table = Table::new("RESULT CHECK FOUND");
     for finding in findings {

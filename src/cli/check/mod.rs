@@ -1,9 +1,9 @@
-//! `sluice check`: whether Sluice can be installed here, or works. One line for each check; a line that is not `ok` says
-//! what to do.
+//! `sluice check`: verifies that Sluice can be installed, or that an installation works.
 //!
-//! The command reads, and creates pods only as a dry run. The checks are independent: if the caller may not make one of
-//! them, its line says so, and the other checks continue. Pure functions judge the server's answers, and are tested
-//! beside their code. The rest is tested on real control planes (`tests/it/cli/check.rs`, `tests/it/chart/served.rs`).
+//! Prints one row per check, with a suggested fix unless the result is `ok`. The command is
+//! read-only: pods are created only in dry-run mode. Checks are independent, so a permission error
+//! affects only its own row. Tested against real control planes in `tests/it/cli/check.rs` and
+//! `tests/it/chart/served.rs`.
 
 mod admission;
 mod before;
@@ -24,26 +24,25 @@ use crate::client::ServerClock;
 pub(super) use finding::Finding;
 use finding::{Verdict, table};
 
-/// Namespace in which the documentation installs the chart.
+/// The namespace that the documentation installs the chart into.
 const USUAL_NAMESPACE: &str = "sluice-system";
 
 /// Arguments of `sluice check`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Exit code: 0 when no check failed, 1 when one did or the server cannot be reached.
-
-Three lines appear only if there is something to report: `holders` (a pod is waiting for proof of termination), `placement` (all
-controller replicas share a node) and `policies`. Several releases are checked one by one, and must serve different namespaces.
+Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
+Three checks appear only if they find a problem: `holders` (a pod is waiting for proof of termination), `placement` (all
+controller replicas share a node) and `policies`. Multiple releases are checked in turn and must serve different namespaces.
 
 Examples:
-  sluice check --pre      before the installation: the server, how pods will get their gate, your rights
-  sluice check            afterwards: everything from the CRDs to pods that are not counted
+  sluice check --pre      before installing: server version, how pods will be gated, your permissions
+  sluice check            after installing: everything from the CRDs to uncounted pods
   sluice check -o json | jq '.items[] | select(.result == \"failed\")'")]
 pub(super) struct Arguments {
-    /// Checks what an installation needs, before you install Sluice.
+    /// Check the prerequisites for installing Sluice.
     #[arg(long)]
     pre: bool,
-    /// Namespace of the release. By default all releases are checked; with --pre the default is sluice-system.
+    /// Namespace of the release. Defaults to all releases, or to sluice-system with --pre.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<Namespace>,
     #[command(flatten)]
@@ -52,7 +51,7 @@ pub(super) struct Arguments {
     connection: Connection,
 }
 
-/// The cluster that is checked: a connection to it, and its clock.
+/// The client and server clock shared by all checks.
 struct Site {
     client: Client,
     clock: ServerClock,
@@ -74,7 +73,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     Ok(u8::from(failed))
 }
 
-/// All checks of an existing installation. The CRDs come first, because everything else needs them.
+/// Runs all checks of an existing installation, starting with the CRDs because everything else
+/// depends on them.
 async fn after(asked: &Site, namespace: Option<&str>) -> Vec<Finding> {
     let mut findings = vec![state::crds(asked).await];
     match release::find(asked, namespace).await {

@@ -1,4 +1,4 @@
-//! Warns if all controller replicas share one node, so that losing this node stops all grants.
+//! Warns if all controller replicas share one node, because losing that node would stop all grants.
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
 use kube::ResourceExt as _;
@@ -9,7 +9,7 @@ use super::release::Release;
 use super::{Finding, Site};
 
 const CHECK: &str = "placement";
-/// Maximum number of pods, and of nodes, that are read.
+/// The maximum number of pods, and of nodes, to list.
 const READ_MAX: u32 = 100;
 
 /// Returns a finding if the replicas share a node although another could run them, or if that cannot be determined.

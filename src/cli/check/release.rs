@@ -1,4 +1,4 @@
-//! The controller of a release: how many replicas are ready, and which one leads.
+//! Checks a release's controller Deployment: ready replicas and the current leader.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ pub(super) async fn find(asked: &Site, namespace: Option<&str>) -> Result<Vec<Re
     let found = found.map_err(|error| Finding::unanswered("controller", &error))?;
     if found.is_empty() {
         let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
-        let found = format!("there is no controller{place}");
+        let found = format!("no controller found{place}");
         return Err(Finding::failed("controller", found, "install the chart"));
     }
     match overlap(&found) {
@@ -25,7 +25,7 @@ pub(super) async fn find(asked: &Site, namespace: Option<&str>) -> Result<Vec<Re
         Some(overlap) => Err(Finding::failed(
             "controller",
             overlap,
-            "install one release for each cluster, or give each release its own controller.namespaces. To check one of them, use --namespace",
+            "install one release per cluster, or set a different controller.namespaces for each release. To check a single release, use --namespace",
         )),
     }
 }
@@ -47,11 +47,11 @@ fn overlap(releases: &[Release]) -> Option<String> {
 }
 
 impl Release {
-    /// What adds the gate to pods, as the end of a sentence.
+    /// Returns a message suffix that names the gate mechanism.
     pub(super) fn gatekeeper(&self) -> &'static str {
         match self.argument("--webhook-addr") {
-            Some(_) => " from the webhook in the controller",
-            None => " from a mutating admission policy",
+            Some(_) => " by the webhook in the controller",
+            None => " by a mutating admission policy",
         }
     }
 
@@ -61,14 +61,14 @@ impl Release {
         Some(address.port())
     }
 
-    /// Namespace and name of the controller's ServiceAccount.
+    /// Returns the namespace and name of the controller's ServiceAccount.
     pub(super) fn account(&self) -> (String, String) {
         let name = self.pod().and_then(|it| it.service_account_name.clone());
         let namespace = self.deployment.namespace().unwrap_or_default();
         (namespace, name.unwrap_or_else(|| "default".to_owned()))
     }
 
-    /// How many replicas of the controller are ready.
+    /// Checks how many controller replicas are ready.
     pub(super) fn replicas(&self) -> Finding {
         let wanted = self.deployment.spec.as_ref().and_then(|it| it.replicas);
         let status = self.deployment.status.as_ref();
@@ -77,12 +77,13 @@ impl Release {
         let place = place(&self.deployment);
         let served = match self.namespaces().as_slice() {
             [] => String::new(),
-            // Programs in other namespaces are told that no controller responds, and to run `sluice check`.
+            // Clients in other namespaces report that no controller is responding, and suggest
+            // `sluice check`.
             some => format!(" and serve only the namespaces {}", some.join(", ")),
         };
         let found = format!("{ready} of {wanted} replicas of Deployment {place} are ready{served}");
         let remedy = format!(
-            "see `kubectl -n {} describe deployment,pod` and the log of {}",
+            "run `kubectl -n {} describe deployment,pod` and check the logs of {}",
             self.deployment.namespace().unwrap_or_default(),
             self.deployment.name_any()
         );
@@ -93,28 +94,27 @@ impl Release {
         }
     }
 
-    /// Which replica leads.
+    /// Checks which replica is the leader.
     pub(super) async fn leader(&self, asked: &Site) -> Finding {
         let (namespace, name) = self.lease();
         let found = match self.pulse(&asked.client, &asked.clock).await {
             Ok(Pulse::Leads(holder, term)) => {
-                return Finding::ok("leader", format!("{holder} leads in term {term}"));
+                return Finding::ok("leader", format!("{holder} is the leader in term {term}"));
             }
             Ok(Pulse::Silent(Some(since))) => {
                 let age = words::age(Micros(asked.clock.micros()), since);
-                format!("no controller leads: Lease {namespace}/{name} was last renewed {age} ago")
+                format!("no leader is elected: Lease {namespace}/{name} was last renewed {age} ago")
             }
             Ok(Pulse::Silent(None)) => {
-                format!("no controller has led yet: there is no Lease {namespace}/{name}")
+                format!("no leader has been elected yet: Lease {namespace}/{name} does not exist")
             }
             Ok(Pulse::Unknown | Pulse::Unserved) => {
-                let found = "the controllers elect no leader (--leader-elect=false)";
+                let found = "leader election is disabled (--leader-elect=false)";
                 return Finding::ok("leader", found);
             }
             Err(error) => return Finding::unanswered("leader", &error),
         };
-        let remedy =
-            "nothing is granted until a controller leads; the logs of the controllers say more";
+        let remedy = "nothing is granted until a leader is elected; check the controller logs";
         Finding::failed("leader", found, remedy)
     }
 }

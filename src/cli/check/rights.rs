@@ -1,5 +1,4 @@
-//! Checks that the controller's ServiceAccount has its rights. The list of rights is read from the chart, which grants
-//! them.
+//! Checks the RBAC permissions of the controller's ServiceAccount against the rules in the chart.
 
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
@@ -11,12 +10,12 @@ use kube::{Client, Error};
 use super::release::Release;
 use super::{Finding, Site};
 
-/// The chart's rules.
+/// The chart's RBAC template.
 const CHART: &str = include_str!("../../../charts/sluice/templates/_rbac.tpl");
-/// The line before the rules of the controller.
+/// The template line that precedes the controller's rules.
 const BEGIN: &str = r#"{{- define "sluice.controllerRules" -}}"#;
 
-/// Asks the API server about each right, in each served namespace.
+/// Sends a `SubjectAccessReview` for each permission in each served namespace.
 pub(super) async fn of_controller(asked: &Site, release: &Release) -> Finding {
     let (namespace, name) = release.account();
     let user = format!("system:serviceaccount:{namespace}:{name}");
@@ -36,16 +35,17 @@ pub(super) async fn of_controller(asked: &Site, release: &Release) -> Finding {
         }
     }
     if missing.is_empty() {
-        return Finding::ok("rights", format!("{user} has its rights"));
+        return Finding::ok("rights", format!("{user} has the required permissions"));
     }
     Finding::failed(
         "rights",
-        format!("{user} may not {}", missing.join(", ")),
-        "install the chart with rbac.create=true, or bind such a role by hand",
+        format!("{user} does not have permission to {}", missing.join(", ")),
+        "install the chart with rbac.create=true, or bind an equivalent role manually",
     )
 }
 
-/// The rules that the chart grants whatever its values are: those outside of template conditions.
+/// Returns the rules that the chart grants regardless of its values: those outside any template
+/// conditional.
 fn rules() -> Vec<PolicyRule> {
     let own = CHART.split_once(BEGIN).map_or("", |(_, own)| own);
     let mut conditions = 0_usize;
@@ -74,7 +74,7 @@ fn rules() -> Vec<PolicyRule> {
     serde_yaml::from_str(&yaml).unwrap_or_default()
 }
 
-/// The single rights in these rules, as group, resource and verb.
+/// Flattens rules into (group, resource, verb) triples.
 fn rights(rules: &[PolicyRule]) -> Vec<(String, String, String)> {
     let mut rights = Vec::new();
     for rule in rules {
@@ -113,7 +113,7 @@ async fn may(
     Ok(answer.status.is_some_and(|it| it.allowed))
 }
 
-/// A right as access reviews describe it, in one namespace or in all.
+/// Builds the attributes of an access review, for one namespace or cluster-wide.
 pub(super) fn attributes(
     group: &str,
     resource: &str,
@@ -147,7 +147,7 @@ mod tests {
             let right = (group.to_owned(), resource.to_owned(), verb.to_owned());
             assert!(rights.contains(&right), "{right:?}");
         }
-        // Only the uninstall hook has this right.
+        // Only the uninstall hook has this permission.
         assert!(!rights.iter().any(|(_, _, verb)| verb == "bypass"));
     }
 }

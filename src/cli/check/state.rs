@@ -1,4 +1,4 @@
-//! What is in the cluster: Sluice's CRDs, limits that grant nothing, and pods that run without being counted.
+//! Checks cluster state: the CRDs, quarantined limits, and running pods that no limit counts.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ use crate::api::{self, names, served};
 use crate::cli::error::CliError;
 use crate::cli::look::controllers::{Controllers, Pulse, no_service, ungate};
 use crate::cli::look::snapshot::{self, Snapshot};
-use crate::cli::look::{limits, pods, request};
+use crate::cli::look::{limits, pods, request, words};
 use crate::cli::objects::list_pages;
 use crate::ledger::{HolderKind, LimitObject, Micros, RequestView, Uid};
 
-/// The version of this command, and of the CRDs that its chart brings.
+/// The version of this binary, and of the CRDs in the matching chart.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Label that holds the version of the chart.
+/// The label that holds the chart version.
 const VERSION_LABEL: &str = "app.kubernetes.io/version";
-/// What the command says when every pod is counted.
-const COUNTED: &str = "every pod that asks is counted";
-/// Most names that a message lists. For the rest, it gives only their number.
+/// The message for a cluster without uncounted pods.
+const COUNTED: &str = "all pods that request slots or locks are counted";
+/// The maximum number of names listed in a message. The rest are only counted.
 const NAMED_MAX: usize = 3;
 
-/// Whether the server serves Sluice's CRDs, and whether they have the version of this command.
+/// Checks that the CRDs are served and match the version of this binary.
 pub(super) async fn crds(asked: &Site) -> Finding {
     let crds: Api<CustomResourceDefinition> = Api::all(asked.client.clone());
     let mut versions = BTreeSet::new();
@@ -42,7 +42,7 @@ pub(super) async fn crds(asked: &Site) -> Finding {
         let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
         let mut established = conditions.filter(|it| it.type_ == "Established");
         if !established.any(|it| it.status == "True") {
-            let remedy = format!("`kubectl describe crd {name}` says why");
+            let remedy = format!("run `kubectl describe crd {name}` for details");
             return Finding::failed("crds", format!("{name} is not served"), remedy);
         }
         versions.extend(found.labels().get(VERSION_LABEL).cloned());
@@ -51,30 +51,29 @@ pub(super) async fn crds(asked: &Site) -> Finding {
     }
     lacking.retain(|it| !it.is_empty());
     if !lacking.is_empty() {
-        let found = format!("older than this command: they lack {}", lacking.join(", "));
-        let remedy =
-            "apply the CRDs of the controller's version: `sluice crds` writes those of this one";
+        let found = format!("older than this CLI; missing {}", lacking.join(", "));
+        let remedy = "apply the CRDs that match the controller's version; `sluice crds` prints those of this CLI";
         return Finding::warning("crds", found, remedy);
     }
     let versions: Vec<String> = versions.into_iter().collect();
     match &versions[..] {
-        [] => Finding::ok("crds", "served; they do not say their version"),
+        [] => Finding::ok("crds", "served, version unknown"),
         [version] if version == VERSION => {
             Finding::ok("crds", format!("served, version {version}"))
         }
         others => Finding::warning(
             "crds",
             format!(
-                "served, version {}; this command is {VERSION}",
+                "served, version {}; this CLI is version {VERSION}",
                 others.join(" and ")
             ),
-            "use the command and the chart of one version",
+            "use the same version of the CLI and the chart",
         ),
     }
 }
 
-/// Finds limits and locks in quarantine, CRDs that are too old for the controller, pods that wait where no controller
-/// serves them, and running pods that no limit counts.
+/// Finds quarantined limits and locks, CRDs that are too old for the controller, pods waiting in
+/// unserved namespaces, and running pods that no limit counts.
 pub(super) async fn limits_and_pods(asked: &Site) -> Vec<Finding> {
     let found = match limits::list_both(&asked.client, &asked.clock, None).await {
         Ok(found) => found,
@@ -106,37 +105,42 @@ fn limits(limits: &[LimitObject]) -> Finding {
         .map(|limit| format!("{}/{}", limit.key.namespace, limit.key.short()))
         .collect();
     if aside.is_empty() {
-        let found = format!("{} limits and locks, none in quarantine", limits.len());
+        let found = format!(
+            "{}, none quarantined",
+            words::limits_and_locks(limits.len())
+        );
         return Finding::ok("limits", found);
     }
     Finding::failed(
         "limits",
-        format!("in quarantine, granting nothing: {}", named(&aside)),
-        "`sluice get KEY -n NAMESPACE` says why, `sluice quarantine KEY -n NAMESPACE --end` ends it",
+        format!("quarantined and not granting: {}", named(&aside)),
+        "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine",
     )
 }
 
 fn is_set_aside(limit: &LimitObject) -> bool {
-    // A limit whose status cannot be read grants nothing.
+    // A limit with an unparsable status grants nothing.
     limit.status.read().is_none_or(|status| {
         let condition = status.conditions.get("Quarantined");
         condition.is_some_and(|it| it.holds)
     })
 }
 
-/// The controller's message, if the CRDs are too old for it, or if a policy is missing. A dry run cannot find out the latter: it
-/// only tries the policy that refuses malformed requests.
+/// Reports the controller's `Unguarded` condition: outdated CRDs or a missing policy.
+///
+/// The dry run cannot detect every missing policy, because it exercises only the one that denies
+/// malformed requests.
 fn unguarded(limit: &LimitObject) -> Option<Finding> {
     let condition = limit.status.read()?.conditions.get("Unguarded")?;
     let (check, remedy) = match &*condition.reason {
         _ if !condition.holds => return None,
         "CrdsOutdated" => (
             "crds",
-            "apply the CRDs of the controller's version: its `sluice crds` writes them",
+            "apply the CRDs that match the controller's version; `sluice crds` of that version prints them",
         ),
         _ => (
             "policies",
-            "install them again: `helm upgrade`, with the values that you use, or `install.yaml`",
+            "reinstall the policies: run `helm upgrade` with your values, or apply `install.yaml`",
         ),
     };
     Some(Finding::failed(
@@ -154,7 +158,8 @@ async fn pods(asked: &Site, found: Vec<LimitObject>, holders: &BTreeSet<Uid>) ->
     let listed = list_pages(&api, "pods", live, |pod| {
         let namespace = pod.namespace().unwrap_or_default();
         if controllers.of(&namespace) == Pulse::Unserved {
-            // Other pods start there at once, and are not counted: operations.md says so.
+            // Ungated pods in an unserved namespace start immediately and are not counted, as
+            // documented in operations.md.
             if is_gated(&pod) {
                 left.insert(namespace);
             }
@@ -169,7 +174,7 @@ async fn pods(asked: &Site, found: Vec<LimitObject>, holders: &BTreeSet<Uid>) ->
         Ok(()) if uncounted.is_empty() && !left.is_empty() => return vec![left_behind(&left)],
         Ok(()) if uncounted.is_empty() => Finding::ok("pods", COUNTED),
         Ok(()) => {
-            // If the labels cannot be read, no namespace matches a limit that selects namespaces by labels.
+            // Without the labels, namespace selectors match nothing.
             let labels = snapshot::labels(&asked.client).await.unwrap_or_default();
             let now = Micros(asked.clock.micros());
             let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
@@ -180,20 +185,21 @@ async fn pods(asked: &Site, found: Vec<LimitObject>, holders: &BTreeSet<Uid>) ->
     left.into_iter().chain([counted]).collect()
 }
 
-/// Pods that wait in namespaces which a controller has served before.
+/// Reports gated pods in namespaces that no controller serves.
 fn left_behind(namespaces: &BTreeSet<String>) -> Finding {
     let names: Vec<&str> = namespaces.iter().map(String::as_str).collect();
     Finding::failed(
         "pods",
+        format!("gated pods cannot start: {}", no_service(&names.join(", "))),
         format!(
-            "pods wait and cannot start: {}",
-            no_service(&names.join(", "))
+            "run `{}` to start them without slots",
+            ungate(&names.join(","))
         ),
-        format!("`{}` starts them, without slots", ungate(&names.join(","))),
     )
 }
 
-/// Pods that bypassed admission: some will be counted by a controller, others never can be.
+/// Reports pods that bypassed admission, separating those that a controller will count from those
+/// that it cannot.
 fn past_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     const HOW: &str =
         "they were created while the admission policies were missing, or their gates were removed";
@@ -211,27 +217,30 @@ fn past_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     if soon.is_empty() && never.is_empty() {
         return Finding::ok("pods", COUNTED);
     }
-    let more = "`sluice why POD -n NAMESPACE` says more";
+    let more = "run `sluice why POD -n NAMESPACE` for details";
     if never.is_empty() {
         return Finding::warning(
             "pods",
             format!("running without being counted: {}", named(&soon)),
-            format!("{HOW}; a controller counts them within ten minutes, and {more}"),
+            format!("{HOW}; a controller will count them within ten minutes; {more}"),
         );
     }
     let mut found = format!(
-        "running without slots, and never counted as things are: {}",
+        "running without slots and cannot be counted as configured: {}",
         named(&never)
     );
     if !soon.is_empty() {
-        found.push_str(&format!("; counted within ten minutes: {}", named(&soon)));
+        found.push_str(&format!(
+            "; will be counted within ten minutes: {}",
+            named(&soon)
+        ));
     }
-    let remedy = format!("{HOW}; delete them or change what they ask for: {more}");
+    let remedy = format!("{HOW}; delete them or change their requests; {more}");
     Finding::warning("pods", found, remedy)
 }
 
-/// Whether a pod asks for slots or locks and has no gate, although no limit and no annotation of the controller shows a
-/// grant.
+/// Returns whether a pod requests slots or locks and is ungated, although no grant is recorded in a
+/// limit or on the pod.
 fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
     let annotations = pod.annotations();
     let asks = [names::SLOTS, names::LOCKS]
@@ -245,13 +254,13 @@ fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
     !is_gated(pod) && !holders.contains(&Uid::from(uid.as_str()))
 }
 
-/// Whether a pod has Sluice's gate.
+/// Returns whether a pod has Sluice's scheduling gate.
 fn is_gated(pod: &DynamicObject) -> bool {
     let gates = pod.data["spec"]["schedulingGates"].as_array();
     gates.is_some_and(|gates| gates.iter().any(|it| it["name"] == names::GATE))
 }
 
-/// The first names, and the number of the others.
+/// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
 fn named(names: &[String]) -> String {
     let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
     match names.len().saturating_sub(NAMED_MAX) {
@@ -321,7 +330,7 @@ mod tests {
         let finding = past_admission(&snapshot, &views);
         assert_eq!(
             finding.found,
-            "running without slots, and never counted as things are: other/b (NamespaceNotAllowed); counted within ten minutes: team/a"
+            "running without slots and cannot be counted as configured: other/b (NamespaceNotAllowed); will be counted within ten minutes: team/a"
         );
         assert!(!finding.remedy.unwrap().contains("ten minutes"));
     }

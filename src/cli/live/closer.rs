@@ -1,7 +1,10 @@
-//! Reads more while a view shows it. About one pod or Job: the latest event of a controller, advice about its Deployment,
-//! and the pod itself if Sluice does not manage it, because the watches leave such pods out. A search finds those by their
-//! full names. About all: the pods whose start the API server refuses, which only events name. Tested on the real control
-//! plane (`tests/it/cli/live.rs`, `told.rs`).
+//! Loads details on demand for the open view.
+//!
+//! For a pod or Job, the details are the latest controller event and advice about its Deployment.
+//! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
+//! only by their full name. For the overview, the details are the pods whose updates the API server
+//! rejects, which only events reveal. Tested in `tests/it/cli/live.rs` and
+//! `tests/it/cli/request_status.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,33 +23,33 @@ use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::{Server, pods};
 use crate::ledger::{HolderKind, Name, Uid};
 
-/// How often this is read again while a view shows it.
+/// The interval at which the details of an open view are reloaded.
 const EVERY: Duration = Duration::from_secs(10);
-/// How long a pod that Sluice does not manage is shown after it was read.
+/// How long an unmanaged pod stays visible after it was read.
 const SHOWN_FOR: Duration = Duration::from_secs(25);
-/// Most objects about which something is kept.
+/// The maximum number of entries in each map of the cache.
 const KEPT_MAX: usize = 1_000;
 
-/// What was read about single objects.
+/// Cached details of individual objects.
 #[derive(Default)]
 pub(super) struct More {
-    /// The latest events about pods and Jobs.
+    /// The latest event of each pod or Job.
     pub(super) heard: BTreeMap<Uid, Word>,
-    /// What the user can do, beyond the message about the pod.
+    /// Advice to append to the message of each pod.
     pub(super) advice: BTreeMap<Uid, String>,
-    /// Pods that Sluice does not manage, and when they were read.
+    /// Unmanaged pods, with the time at which they were read.
     others: BTreeMap<Place, (Instant, Arc<RequestRead>)>,
 }
 
 impl More {
-    /// The pods that were read lately and that Sluice does not manage.
+    /// Returns the unmanaged pods that were read recently.
     pub(super) fn others(&self) -> impl Iterator<Item = &Arc<RequestRead>> {
         let recent = self.others.values();
         let recent = recent.filter(|it| it.0.elapsed() < SHOWN_FOR);
         recent.map(|it| &it.1)
     }
 
-    /// Keeps the latest events. Returns whether one of them is new.
+    /// Stores the latest events. Returns whether any of them changed.
     fn hear(&mut self, said: BTreeMap<Uid, Word>) -> bool {
         let is_new = said
             .iter()
@@ -55,7 +58,7 @@ impl More {
         is_new
     }
 
-    /// Makes room if there is too much. Views read what they need again.
+    /// Clears the cache if it is full. Open views reload the details that they need.
     fn make_room(&mut self) {
         if self
             .heard
@@ -69,7 +72,7 @@ impl More {
     }
 }
 
-/// Reads more about what one view shows.
+/// Loads the details for one open view.
 pub(in crate::cli) struct Closer {
     live: Arc<Live>,
     subject: Subject,
@@ -85,7 +88,8 @@ impl Closer {
         }
     }
 
-    /// Reads more about this, if it was not read lately. New pictures then show what was found.
+    /// Starts loading the details for a route, unless they were loaded recently. The results appear
+    /// in later snapshots.
     pub(in crate::cli) fn look(&mut self, subject: &Subject, picture: &Arc<Picture>) {
         if self.subject == *subject && Instant::now() < self.next {
             return;
@@ -150,7 +154,7 @@ impl Live {
         });
     }
 
-    /// Reads the latest events about waiting pods that a controller could not start.
+    /// Loads the latest events of waiting pods and Jobs whose updates the API server rejected.
     async fn hear_refusals(&self) {
         let mut said = match events::refused(&self.client, None).await {
             Some(said) => said,
@@ -168,17 +172,17 @@ impl Live {
                 .collect()
         };
         said.retain(|uid, _| waiting.contains_key(uid));
-        // The refusal may be over, and the pod wait for slots again.
+        // A newer event may show that the rejection is over and the pod is waiting for slots again.
         let refused = waiting.into_iter().filter(|it| said.contains_key(&it.0));
         let last = events::last(&self.client, refused).await;
         said.extend(last);
         self.keep(|known| known.more.hear(said));
     }
 
-    /// Reads a pod that the watches do not show.
+    /// Reads a pod that the watches do not cover.
     async fn read_other(&self, place: &Place) {
         let api = request::api(&self.client, HolderKind::Pod, Some(place.0.as_str()));
-        // A pod that may not be read looks like one that is gone, and the view says so.
+        // A pod that cannot be read is treated as deleted. The view's message mentions both cases.
         let found = api.get_opt(place.1.as_str()).await.ok().flatten();
         match found {
             Some(pod) => self.keep_others(vec![pod]),
@@ -186,12 +190,13 @@ impl Live {
         }
     }
 
-    /// Finds pods that the watches do not show, by their full name.
+    /// Finds pods that the watches do not cover, by their full name.
     async fn find(&self, text: &str) {
         let Some((Some(HolderKind::Pod) | None, name)) = request::spelled(text) else {
             return;
         };
-        // What the server has in memory is new enough for a search, and costs it little.
+        // The API server's watch cache is fresh enough for a search, and cheaper than a consistent
+        // read.
         let called = ListParams::default()
             .fields(&format!("metadata.name={name}"))
             .match_any();
@@ -218,7 +223,7 @@ impl Live {
         });
     }
 
-    /// Changes what is known. Views are updated if the change returns that something is new.
+    /// Applies `change` to the cache, and refreshes the views if it returns true.
     fn keep(&self, change: impl FnOnce(&mut Known) -> bool) {
         let is_new = {
             let mut known = self.known.lock();

@@ -1,4 +1,4 @@
-//! The objects that the watches have shown, as far as they are kept. Pure; tested below.
+//! The watch cache behind the live views, and the reflector that fills it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,42 +13,43 @@ use crate::cli::look::request::RequestRead;
 use crate::controller::lists::Listed;
 use crate::ledger::{LimitObject, Micros, Name};
 
-/// Namespace and name.
+/// The namespace and name of an object.
 pub(in crate::cli) type Place = (Name, Name);
 
 /// Objects of one kind, by namespace and name.
 pub(super) type Shelf<T> = BTreeMap<Place, T>;
 
-/// Everything that the watches have shown and that still exists.
+/// The latest observed state of all watched objects.
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) limits: Shelf<Seen>,
     pub(super) locks: Shelf<Seen>,
     pub(super) pods: Shelf<Arc<RequestRead>>,
     pub(super) claims: Shelf<Arc<RequestRead>>,
-    /// Jobs that ask for slots as a whole.
+    /// Jobs that request slots as a whole.
     pub(super) jobs: Shelf<Arc<RequestRead>>,
-    /// Labels of namespaces.
+    /// Namespace labels.
     pub(super) labels: Shelf<BTreeMap<Name, Name>>,
-    /// Whether controllers are at work.
+    /// The health of the controllers.
     pub(super) controllers: Controllers,
     pub(super) past: Past,
-    /// What was read about single pods and Jobs that the user looks at.
+    /// Details of the pods and Jobs in open views.
     pub(super) more: More,
-    /// All kinds that are watched.
+    /// All watched kinds.
     kinds: BTreeSet<&'static str>,
-    /// Kinds that have not been listed yet, since the start or since the last outage.
+    /// Kinds that have not been listed since startup or since the last outage.
     pub(super) unlisted: BTreeSet<&'static str>,
-    /// Watches that fail, and why.
+    /// The error message of each failing watch.
     pub(super) broken: BTreeMap<&'static str, String>,
-    /// Why the API server does not answer.
+    /// The error of the last health probe, if it failed.
     pub(super) silence: Option<String>,
-    /// When all this was last known to be up to date.
+    /// The last time at which the cache was known to be current.
     pub(super) fresh: Micros,
 }
 
 impl Known {
-    /// Notes whether the API server has answered a question that was asked at this moment.
+    /// Records the result of a health probe that was sent at `sent_at`. After an outage, every kind
+    /// must be listed again.
     pub(super) fn hear(&mut self, asked: Micros, silence: Option<String>) {
         if self.silence.is_some() && silence.is_none() {
             self.unlisted.clone_from(&self.kinds);
@@ -59,23 +60,23 @@ impl Known {
         }
     }
 
-    /// All limits and locks, as their statuses would be if they were written now.
+    /// Returns all limits and locks, with rate limits refilled up to `now`.
     pub(super) fn limits_by(&self, now: Micros) -> Vec<LimitObject> {
         let all = self.limits.values().chain(self.locks.values());
         all.map(|it| it.by(now)).collect()
     }
 
-    /// Why nothing newer than `fresh` is known.
+    /// Returns the reason why the cache has not been updated since `fresh_at`, if it is stale.
     pub(super) fn stopped(&self) -> Option<String> {
         match &self.silence {
-            Some(why) => Some(format!("the API server does not answer: {why}")),
+            Some(why) => Some(format!("the API server is not responding: {why}")),
             None if self.unlisted.is_empty() => None,
-            None => Some("the API server answers again, and everything is read anew".to_owned()),
+            None => Some("the API server is responding again; reloading all objects".to_owned()),
         }
     }
 }
 
-/// The known objects, shared by the watches and the views.
+/// The cache, shared between the watches and the views.
 #[derive(Clone, Default)]
 pub(super) struct Shared(Arc<Mutex<Known>>);
 
@@ -85,17 +86,17 @@ impl Shared {
     }
 }
 
-/// Stores the events of one watch.
+/// Applies the events of one watch to the cache.
 pub(super) struct Shown<T> {
-    /// The plural of the kind, in messages.
+    /// The plural name of the kind, for messages.
     what: &'static str,
     shelf: fn(&mut Known) -> &mut Shelf<T>,
-    /// Objects that the current list has shown so far.
+    /// The objects received so far in the current list.
     listed: BTreeSet<Place>,
 }
 
 impl<T> Shown<T> {
-    /// Starts with a kind that has no objects yet.
+    /// Registers a kind that has not been listed yet.
     pub(super) fn of(
         known: &mut Known,
         what: &'static str,
@@ -110,7 +111,8 @@ impl<T> Shown<T> {
         }
     }
 
-    /// Stores what an event shows. Returns whether the views have to be updated. For a list, that is only at its end.
+    /// Applies a watch event. Returns whether the views need a refresh, which for a list is only at
+    /// its end.
     pub(super) fn keep(
         &mut self,
         known: &mut Known,
@@ -137,11 +139,11 @@ impl<T> Shown<T> {
             Ok(Event::Delete((place, _))) => set(shelf, place, None),
             Err(error) => {
                 let what = self.what;
-                // A list that is forbidden does not succeed after an outage, and must not keep the others waiting.
+                // A forbidden list will never complete, and must not keep the whole cache stale.
                 if is_forbidden(&error) {
                     known.unlisted.remove(what);
                 }
-                let why = format!("{what} cannot be watched, and may be old: {error}");
+                let why = format!("failed to watch {what}, so they may be out of date: {error}");
                 known.broken.insert(what, why);
             }
         }
@@ -160,7 +162,7 @@ fn set<T>(shelf: &mut Shelf<T>, place: Place, object: Option<T>) {
     };
 }
 
-/// The same event, with the part of its object that is kept.
+/// Maps the object in a watch event to its key and its cached form.
 pub(super) fn understood<K: Listed, T>(
     event: Event<K>,
     read: impl Fn(K) -> Option<T>,
@@ -207,7 +209,7 @@ mod tests {
         assert_eq!(keeps(list), (vec![false; 3], "ab".to_owned(), false));
         let rest = vec![Event::InitDone, Event::Apply(labels("c"))];
         assert_eq!(keeps(rest), (vec![true; 2], "abc".to_owned(), true));
-        // During a new list, the views are not updated before its end.
+        // A relist does not refresh the views until it completes.
         let again = vec![Event::Init, Event::InitApply(labels("b"))];
         assert_eq!(keeps(again), (vec![false; 2], "abc".to_owned(), true));
         let rest = vec![Event::InitDone, Event::Delete(labels("b"))];
@@ -220,7 +222,7 @@ mod tests {
         let mut shown = Shown::of(&mut known, "namespaces", |known| &mut known.labels);
         assert!(shown.keep(&mut known, Err(watcher::Error::NoResourceVersion)));
         let why = &known.broken["namespaces"];
-        assert!(why.starts_with("namespaces cannot be watched"), "{why}");
+        assert!(why.starts_with("failed to watch namespaces"), "{why}");
         shown.keep(&mut known, Ok(Event::Init));
         assert!(known.broken.is_empty());
     }

@@ -1,5 +1,4 @@
-//! Rows of limits and locks: the slots in use, the requests that wait because of them, and their state. Pure; tested by
-//! `views_tests.rs`.
+//! Table rows for limits and locks in the live views: usage, blocked requests and state.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::cli::look::words::{self, Time};
 use crate::cli::table::Tone;
 use crate::ledger::{LimitKey, LimitObject};
 
-/// One limit or lock in a table. The numbers of a family are the sums of its workers.
+/// The row of one limit or lock. A family's numbers are the sums over its workers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct Line {
@@ -20,22 +19,22 @@ pub(in crate::cli) struct Line {
     pub(in crate::cli) kind: &'static str,
     pub(in crate::cli) namespace: String,
     pub(in crate::cli) key: String,
-    /// The slots of all workers together. Absent for a lock.
+    /// The total slots, summed over all workers for a family. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
     pub(in crate::cli) in_use: u64,
-    /// Requests that wait because of this limit or lock.
+    /// The number of requests blocked by this limit or lock.
     pub(in crate::cli) blocked: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) since: Option<Time>,
     pub(in crate::cli) disabled: bool,
-    /// What else people should know. Empty if all is well.
+    /// A short description of any unusual state. Empty if there is none.
     pub(in crate::cli) state: String,
-    /// `bad`, `notable`, `faint` or nothing.
+    /// `bad`, `notable`, `faint` or empty.
     pub(in crate::cli) tone: &'static str,
 }
 
-/// The limits of workers, by their families.
+/// Per-worker limits, grouped by family.
 pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
 
 pub(super) fn workers(picture: &Picture) -> Workers<'_> {
@@ -48,14 +47,16 @@ pub(super) fn workers(picture: &Picture) -> Workers<'_> {
     workers
 }
 
-/// The family of a worker's limit. `None` for other limits, even if their names look like that of a worker's limit.
+/// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its name
+/// has the same form.
 fn family(picture: &Picture, limit: &LimitKey) -> Option<LimitKey> {
     let (family, _) = limit.parent()?;
     let spec = picture.snapshot.limits.get(&family)?.spec.read()?;
     spec.family.is_some().then_some(family)
 }
 
-/// Rows of the limits and locks that `wanted` accepts. The workers of a family are part of its row.
+/// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
+/// family's row.
 pub(super) fn lines(picture: &Picture, wanted: impl Fn(&LimitKey) -> bool) -> Vec<Line> {
     let workers = workers(picture);
     let objects = picture.snapshot.limits.values();
@@ -63,7 +64,7 @@ pub(super) fn lines(picture: &Picture, wanted: impl Fn(&LimitKey) -> bool) -> Ve
     shown.map(|it| line(picture, it, &workers)).collect()
 }
 
-/// The row of one limit or lock. The row of a family includes its workers.
+/// Returns the row of one limit or lock. A family's row includes its workers.
 pub(super) fn line(picture: &Picture, object: &LimitObject, workers: &Workers<'_>) -> Line {
     let workers = workers.get(&object.key).map(Vec::as_slice);
     let workers = workers.unwrap_or_default();

@@ -1,14 +1,14 @@
-//! The live views of `sluice ui` and `sluice top`.
+//! The live views shared by `sluice ui` and `sluice top`.
 //!
-//! - [`live`]: the objects of the API server, kept up to date by one watch for each kind, in [`known`]; [`pulse`] finds out
-//!   whether the server still answers, and [`rates`] what has come back to a rate limit;
-//! - [`picture`]: the state at one moment, in a ledger that knows the order of queues and the causes of waiting;
-//! - [`closer`]: more about the pod that the user looks at;
-//! - [`past`]: the last hour of each limit;
-//! - [`views`]: what is shown of a picture: all limits, one limit, one pod or claim ([`request`]), or the results of a
-//!   [`search`]. Its rows: [`lines`] of limits, [`people`] (pods and claims), [`troubles`].
+//! - [`watches`] keeps the [`cache`] current with one watch per kind. [`server_health`] detects API
+//!   server outages, and [`rates`] refills rate limits between status writes.
+//! - [`live_snapshot`] loads the cache into a ledger, which computes queue order and wait reasons.
+//! - [`detail_loader`] reads additional data for the open view.
+//! - [`history`] samples each limit over the last hour.
+//! - [`views`] renders a snapshot as the overview, one limit, one [`request`] or the results of a
+//!   [`search`], using rows from [`limit_row`], [`request_row`] and [`problems`].
 //!
-//! These modules never write to the server. Everything that is computed from a picture is pure.
+//! These modules never write to the API server, and every view is a pure function of a snapshot.
 
 pub(super) mod closer;
 mod known;

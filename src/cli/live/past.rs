@@ -1,4 +1,5 @@
-//! The last hour of each limit and lock: slots in use, slots in total, and waiting requests. Pure; tested below.
+//! Usage history: one hour of samples of slots in use, total slots and waiting requests for each
+//! limit and lock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -9,12 +10,12 @@ use super::rates::taken;
 use crate::cli::look::rows;
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
-/// Time between two samples.
+/// The sampling interval.
 pub(in crate::cli) const SAMPLE_EVERY: Duration = Duration::from_secs(30);
-/// Most samples of a limit: those of one hour.
+/// The number of samples per limit, which covers one hour.
 const SAMPLES_MAX: usize = 120;
 
-/// One limit at one moment.
+/// The usage of one limit at one point in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(into = "[u64; 4]")]
 pub(in crate::cli) struct Sample {
@@ -25,7 +26,7 @@ pub(in crate::cli) struct Sample {
     pub(in crate::cli) waiting: u64,
 }
 
-/// A sample is sent as an array to save space, because there are many.
+/// Samples are numerous, so they are serialized as arrays to save space.
 impl From<Sample> for [u64; 4] {
     fn from(it: Sample) -> Self {
         [it.at, it.in_use, it.slots, it.waiting]
@@ -37,7 +38,7 @@ impl From<Sample> for [u64; 4] {
 pub(in crate::cli) struct Past(BTreeMap<LimitKey, VecDeque<Sample>>);
 
 impl Past {
-    /// Adds a sample of each limit. Drops the samples of limits that no longer exist.
+    /// Records a sample of each limit, and drops the history of limits that no longer exist.
     pub(in crate::cli) fn note(&mut self, limits: &[LimitObject], now: Micros) {
         let mut former = std::mem::take(&mut self.0);
         for (key, sample) in samples(limits, now) {
@@ -50,14 +51,14 @@ impl Past {
         }
     }
 
-    /// The samples of one limit, the oldest first.
+    /// Returns the samples of one limit, oldest first.
     pub(in crate::cli) fn of(&self, limit: &LimitKey) -> Vec<Sample> {
         let samples = self.0.get(limit).into_iter().flatten();
         samples.copied().collect()
     }
 }
 
-/// A sample of each limit. That of a family is the sum of its workers.
+/// Samples every limit. A family's sample is the sum over its workers.
 fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
     let all = limits.iter().map(|it| (it.key.clone(), sample(it, now)));
     let mut samples: BTreeMap<LimitKey, Sample> = all.collect();
@@ -82,7 +83,7 @@ fn is_family(limit: &LimitObject) -> bool {
     spec.is_some_and(|spec| spec.family.is_some())
 }
 
-/// A sample of a limit, with the numbers in its status. A family has no slots of its own.
+/// Samples the status of one limit. A family counts as having no slots.
 fn sample(limit: &LimitObject, now: Micros) -> Sample {
     let row = rows::limit(limit);
     Sample {

@@ -1,6 +1,8 @@
-//! The state of the cluster at one moment, for the live views. A new picture is made when something has changed and a
-//! view is open, at most twice a second. After each picture there is a pause of ten times the processor time that it
-//! took, so that pictures take at most a tenth of a core.
+//! Snapshots of the watch cache for the live views.
+//!
+//! A snapshot is built only while a view is open, and at most twice per second. After each one, the
+//! publisher sleeps for ten times the CPU time that it took, which caps its load at a tenth of a
+//! core.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,39 +22,39 @@ use crate::cli::look::request::RequestRead;
 use crate::cli::look::snapshot::Snapshot;
 use crate::ledger::{LimitKey, Uid, Wait};
 
-/// Shortest pause between two pictures.
+/// The minimum interval between snapshots.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The pause after a picture is this many times the processor time that the picture took.
+/// The ratio of the delay after a snapshot to the CPU time spent building it.
 const PAUSE_FACTOR: u32 = 10;
-/// Longest pause without a new picture. Some texts change with time alone: a controller stops responding, slots of a
-/// rate come back.
+/// The maximum interval between snapshots. Some output changes with time alone: a controller
+/// becomes unresponsive, or a rate limit refills.
 const PICTURE_EVERY: Duration = Duration::from_secs(10);
-/// How long the last picture is shown to the next view after no view was open.
+/// How long the last snapshot is retained while no view is open.
 const KEPT_FOR: Duration = Duration::from_secs(3);
 
-/// The state at one moment.
+/// The cluster state at one point in time, with its history and staleness.
 pub(in crate::cli) struct Picture {
-    /// Its time is the moment at which it was true, which may be long ago: see `fault`.
+    /// The objects and their ledger. Its time may be long past; see `staleness`.
     pub(in crate::cli) snapshot: Snapshot,
-    /// Why this is not the present. `None` if all is live.
+    /// `None` if the snapshot is fully live.
     pub(in crate::cli) fault: Option<Fault>,
-    /// The requests that wait because of each limit.
+    /// The requests blocked by each limit.
     pub(in crate::cli) waits: BTreeMap<LimitKey, Wait>,
     pub(in crate::cli) past: Past,
-    /// What the user can do about single pods, beyond their messages.
+    /// Advice to append to the messages of individual pods.
     pub(in crate::cli) advice: BTreeMap<Uid, String>,
 }
 
-/// Why a picture does not show the present.
+/// The way in which a snapshot is out of date.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) enum Fault {
-    /// Nothing newer is known, for this reason.
+    /// The whole snapshot is stale, for the given reason.
     Old(String),
-    /// Some kinds of objects cannot be watched. The notes say why.
+    /// The watches of some kinds are failing. The snapshot's notes contain the errors.
     Partly(String),
 }
 
-/// Makes new pictures until it is dropped.
+/// Publishes snapshots from a background task, which is aborted on drop.
 pub(in crate::cli) struct Pictures {
     newest: watch::Sender<Option<Arc<Picture>>>,
     painter: JoinHandle<()>,
@@ -65,14 +67,14 @@ impl Drop for Pictures {
 }
 
 impl Pictures {
-    /// Starts to make pictures of the live objects.
+    /// Spawns the publisher task.
     pub(in crate::cli) fn of(live: Arc<Live>) -> Self {
         let newest = watch::Sender::default();
         let painter = tokio::spawn(paint(live, newest.clone()));
         Self { newest, painter }
     }
 
-    /// Receives the newest picture, and each one that follows.
+    /// Returns a receiver for the latest snapshot and all later ones.
     pub(in crate::cli) fn look(&self) -> watch::Receiver<Option<Arc<Picture>>> {
         self.newest.subscribe()
     }
@@ -83,7 +85,7 @@ async fn paint(live: Arc<Live>, newest: watch::Sender<Option<Arc<Picture>>>) {
     let mut changed = live.changed.subscribe();
     changed.mark_changed();
     loop {
-        // This fails only when the watches have ended.
+        // `changed` fails only after the watches have stopped.
         let change = tokio::time::timeout(PICTURE_EVERY, changed.changed()).await;
         if let Ok(Err(_)) = change {
             return;
@@ -91,7 +93,7 @@ async fn paint(live: Arc<Live>, newest: watch::Sender<Option<Arc<Picture>>>) {
         let unseen = Instant::now();
         while newest.receiver_count() == 0 {
             tokio::time::sleep(PAUSE_MIN / 10).await;
-            // The next view must not show this as if it were new.
+            // Keep the next view from presenting an old snapshot as current.
             if unseen.elapsed() > KEPT_FOR {
                 newest.send_replace(None);
             }
@@ -108,7 +110,8 @@ async fn paint(live: Arc<Live>, newest: watch::Sender<Option<Arc<Picture>>>) {
     }
 }
 
-/// Processor time of this thread so far. On a busy machine, that is less than the time that has passed.
+/// Returns the CPU time of the current thread. Unlike wall time, it is not inflated on a busy
+/// machine.
 fn processor_time() -> Duration {
     let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID);
     time.map(Duration::from).unwrap_or_default()
@@ -120,7 +123,7 @@ impl Picture {
         let known = live.known.lock();
         let fault = fault(&known);
         let now = match &fault {
-            // Otherwise ages would grow, and old news would look like fresh ones.
+            // Freeze the clock, so that ages stop growing and stale data does not look current.
             Some(Fault::Old(_)) => known.fresh,
             Some(Fault::Partly(_)) | None => live.now(),
         };
@@ -142,11 +145,12 @@ impl Picture {
         drop(known);
         if rights.lacks_labels && limits.iter().any(selects) {
             rights.notes.push(
-                "you may not read the labels of namespaces: requests of others may be missing where a limit selects namespaces by their labels"
+                "you do not have permission to read namespace labels, so requests from other namespaces may be missing for limits with a namespace selector"
                     .to_owned(),
             );
         }
-        // Holders that have a lease in a status do not affect other requests. Claims that programs keep for reuse do.
+        // A holder that has a lease in a status does not affect other requests, unless it is a
+        // pooled claim.
         let statuses = limits.iter().filter_map(|limit| limit.status.read());
         let leases = statuses.flat_map(|status| status.entries());
         let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
@@ -168,7 +172,8 @@ impl Picture {
         }
     }
 
-    /// What a view has to say first, because nothing is granted in this namespace, or in one of all.
+    /// Returns the reasons why nothing is being granted in `namespace`, or in any namespace if it
+    /// is `None`.
     pub(in crate::cli) fn warnings(&self, namespace: Option<&str>) -> Vec<String> {
         let limits = self.snapshot.limits.keys();
         let requests = self.snapshot.requests.values().map(|it| &it.view);
@@ -195,11 +200,11 @@ fn fault(known: &Known) -> Option<Fault> {
         return Some(Fault::Old(why));
     }
     let broken: Vec<&str> = known.broken.keys().copied().collect();
-    (!broken.is_empty()).then(|| Fault::Partly(format!("{} may be old", broken.join(", "))))
+    (!broken.is_empty()).then(|| Fault::Partly(format!("{} may be out of date", broken.join(", "))))
 }
 
 fn requests(known: &Known) -> BTreeMap<Uid, Arc<RequestRead>> {
-    // The watches know the newest version of a pod, so they come last.
+    // Watched pods come after individually read ones, so that their newer versions win.
     let all = known.more.others().chain(known.pods.values());
     let all = all.chain(known.claims.values());
     let all = all.chain(known.jobs.values());

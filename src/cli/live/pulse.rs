@@ -1,5 +1,7 @@
-//! Finds out whether the API server answers. The watches cannot tell: they are silent for minutes when all is well, and a
-//! server that is shutting down keeps their connections open. Tested on the real control plane (`tests/it/cli/live.rs`).
+//! Health probe for the API server.
+//!
+//! Watches cannot detect an outage: a healthy watch can be idle for minutes, and a server that is
+//! shutting down keeps its connections open. Tested in `tests/it/cli/live.rs`.
 
 use std::time::Duration;
 
@@ -12,13 +14,13 @@ use crate::cli::refusal;
 use crate::client::ServerClock;
 use crate::ledger::Micros;
 
-/// Pause between two questions.
+/// The interval between probes.
 const EVERY: Duration = Duration::from_secs(4);
-/// Longest wait for an answer.
+/// The timeout of one probe.
 const WITHIN: Duration = Duration::from_secs(4);
 
-/// Asks the API server again and again, and notes since when it does not answer. When it answers again, `again` tells
-/// the watches to begin anew.
+/// Probes the API server periodically and records outages in the cache. Signals `restart` on
+/// recovery, so that the watches reconnect.
 pub(super) async fn watch(
     client: Client,
     clock: ServerClock,
@@ -45,12 +47,12 @@ pub(super) async fn watch(
     }
 }
 
-/// Why the server does not answer. A refusal is an answer too.
+/// Probes the server once and returns the error, if any. A 4xx status still counts as a response.
 async fn silence(client: &Client) -> Option<String> {
     match timeout(WITHIN, client.apiserver_version()).await {
         Ok(Ok(_)) => None,
         Ok(Err(kube::Error::Api(status))) if status.code < 500 => None,
         Ok(Err(error)) => Some(refusal::said(&error)),
-        Err(_) => Some(format!("nothing came within {} s", WITHIN.as_secs())),
+        Err(_) => Some(format!("timed out after {} s", WITHIN.as_secs())),
     }
 }

@@ -1,16 +1,16 @@
-//! Limits as the watches have shown them, and what has come back to a rate limit since then: its status has what was used
-//! when the status was written. Pure; tested by `views_tests.rs`.
+//! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
+//! refill since then is computed here.
 
 use crate::cli::look::{limits, rows};
 use crate::ledger::{LimitObject, Micros};
 
-/// Slots that are not free: those in use, and those that are used outside Sluice.
+/// Returns the number of unavailable slots: those in use, plus external usage.
 pub(in crate::cli) fn taken(limit: &LimitObject) -> u64 {
     let outside = limit.counted_outside().map_or(0, |outside| outside.units);
     rows::used(limit).saturating_add(outside)
 }
 
-/// A limit or lock, and when it was seen.
+/// A limit or lock, and the time at which it was observed.
 pub(in crate::cli) struct Seen {
     limit: LimitObject,
     at: Micros,
@@ -21,7 +21,7 @@ impl Seen {
         Self { limit, at }
     }
 
-    /// The limit as its status would be if it were written now.
+    /// Returns the limit, refilled up to `now`.
     pub(in crate::cli) fn by(&self, now: Micros) -> LimitObject {
         limits::later(self.limit.clone(), now.since(self.at))
     }

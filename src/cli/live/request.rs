@@ -1,5 +1,7 @@
-//! The view of one pod, claim or Job: the answer of `sluice why`. If the request only lacks room, the same in short
-//! sentences, with those who hold the slots as rows. Pure; tested by `views_tests.rs`.
+//! The view of one pod, claim or Job, based on the explanation of `sluice why`.
+//!
+//! For a request that is only waiting for capacity, the view adds a short summary and the current
+//! holders.
 
 use serde::Serialize;
 
@@ -10,27 +12,27 @@ use crate::cli::look::explain::{self, Answer};
 use crate::cli::look::request::RequestRead;
 use crate::ledger::{LimitKey, LimitKind, lacks_room};
 
-/// One pod, claim or Job.
+/// The details of one pod, claim or Job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Why {
-    /// The whole answer, as `sluice why` gives it.
+    /// The full explanation, as printed by `sluice why`.
     #[serde(flatten)]
     pub(in crate::cli) answer: Answer,
-    /// The state, written to follow the name: `has waited for 40m`.
+    /// The state, as a predicate to follow the name: `has been waiting for 40m`.
     pub(in crate::cli) how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
-    /// What the message says, in short sentences. Empty if the message is to be shown as it is.
+    /// A summary of the message in short sentences. If empty, the message itself is displayed.
     pub(in crate::cli) brief: Vec<String>,
-    /// The end of the message, if the sentences leave it out: what the user can do.
+    /// The advice at the end of the message, which the summary omits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) advice: Option<String>,
-    /// Who holds the slots that it waits for.
+    /// The holders of the slots that the request is waiting for.
     pub(in crate::cli) holders: Vec<RequestRow>,
 }
 
 impl Why {
-    /// `Pod render/frames-1 has waited for 40m`.
+    /// Returns a headline such as `Pod render/frames-1 has been waiting for 40m`.
     pub(in crate::cli) fn headline(&self) -> String {
         let answer = &self.answer;
         format!(
@@ -58,8 +60,8 @@ pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
     }
 }
 
-/// What a request lacks in short sentences, and who holds that. `None` if it waits for another reason, or if slots come
-/// back with time.
+/// Returns a summary of the capacity that a request is waiting for, and its current holders.
+/// Returns `None` for other wait reasons and for rate limits.
 fn lacking(
     picture: &Picture,
     read: &RequestRead,
@@ -78,12 +80,12 @@ fn lacking(
         false => format!("{}/{}", key.namespace, key.text()),
     };
     let mut brief = vec![match (key.kind, amount.units()) {
-        (LimitKind::Lock, _) => format!("it waits for lock {name}"),
-        (LimitKind::Limit, 1) => format!("it waits for a slot of {name}"),
-        (LimitKind::Limit, slots) => format!("it waits for {slots} slots of {name}"),
+        (LimitKind::Lock, _) => format!("waiting for lock {name}"),
+        (LimitKind::Limit, 1) => format!("waiting for 1 slot of {name}"),
+        (LimitKind::Limit, slots) => format!("waiting for {slots} slots of {name}"),
     }];
     if key.kind == LimitKind::Limit {
-        brief.push(format!("{} of {} are taken", taken(limit), spec.capacity));
+        brief.push(format!("{} of {} in use", taken(limit), spec.capacity));
     }
     if reason == "SlotsReserved" {
         brief.push(told.brief);
@@ -92,7 +94,7 @@ fn lacking(
     Some((brief, request_row::holders(picture, limit)))
 }
 
-/// How many requests go first, if all of them are known.
+/// Describes the request's queue position, if the whole queue is visible.
 fn place(picture: &Picture, limit: &LimitKey, read: &RequestRead) -> Option<String> {
     let waiters = picture.snapshot.ledger.waiters(limit);
     let own = waiters.iter().find(|it| it.uid == read.view.uid)?;
@@ -100,8 +102,8 @@ fn place(picture: &Picture, limit: &LimitKey, read: &RequestRead) -> Option<Stri
         .position
         .filter(|_| !picture.snapshot.is_partly_read(limit))?;
     Some(match position.saturating_sub(1) {
-        0 => "it is next".to_owned(),
-        1 => "1 other goes first".to_owned(),
-        others => format!("{others} others go first"),
+        0 => "next in the queue".to_owned(),
+        1 => "1 request is ahead in the queue".to_owned(),
+        others => format!("{others} requests are ahead in the queue"),
     })
 }

@@ -1,5 +1,7 @@
-//! Rows of pods and claims. Neighbours with the same owner that ask for the same are one row, so a Job of a hundred
-//! pods is one line of a queue. Pure; tested by `views_tests.rs`.
+//! Table rows for pods, claims and Jobs in the live views.
+//!
+//! Adjacent identical requests with the same owner are merged, so a Job with a hundred pods takes
+//! one row.
 
 use serde::Serialize;
 
@@ -10,40 +12,40 @@ use crate::cli::look::told::told;
 use crate::cli::look::words::{self, Time};
 use crate::ledger::{Amount, LimitKey, LimitObject, RequestState, Told, Waiter, lacks_room};
 
-/// Most rows of a table. Users can find the other objects by a search.
+/// The maximum number of rows in a table. The remaining objects are reachable through search.
 pub(in crate::cli) const ROWS_MAX: usize = 200;
 
-/// A pod or claim, or several neighbours with the same owner.
+/// One request, or several adjacent requests with the same owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct RequestRow {
     /// `pod`, `claim` or `job`.
     pub(in crate::cli) kind: &'static str,
     pub(in crate::cli) namespace: String,
-    /// If there are several, the name of the first.
+    /// The name of the first request in the row.
     pub(in crate::cli) name: String,
-    /// The owner of a pod, or the holder's own description from a claim.
+    /// The owner of a pod, or the holder description of a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
     pub(in crate::cli) count: usize,
-    /// The slots of all of them together. Absent for a lock.
+    /// The total slots of all requests in the row. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
-    /// `exclusive` or `shared`; only of a lock.
+    /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<String>,
-    /// Since when the first of them holds or waits.
+    /// The time at which the first request was granted or started waiting.
     pub(in crate::cli) since: Time,
-    /// Position in the queue: `4`, or `4–9` for several.
+    /// The queue position: `4`, or a range such as `4–9`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) place: Option<String>,
-    /// Something unusual, such as a priority.
+    /// An unusual property, such as a non-zero priority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) note: Option<String>,
-    /// Why the request waits, unless it only waits for free slots.
+    /// The reason for waiting, unless it is only insufficient capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
-    /// The phase, or why the request waits. Only in a search.
+    /// The phase, or the reason for waiting. Only set in search results.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) state: Option<String>,
 }
@@ -62,19 +64,19 @@ impl RequestRow {
         }
     }
 
-    /// Adds a neighbour to the row.
+    /// Merges an adjacent request into the row.
     fn add(&mut self, slots: Option<u64>) {
         self.count = self.count.saturating_add(1);
         self.slots = self.slots.map(|sum| sum.saturating_add(slots.unwrap_or(0)));
     }
 
-    /// The name as commands take it.
+    /// Returns the name in command-line form.
     pub(in crate::cli) fn short(&self) -> String {
         words::short(self.kind, &self.name)
     }
 }
 
-/// The holders of a limit or lock, the oldest first.
+/// Returns the holders of a limit or lock, oldest first.
 pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow> {
     let mut people: Vec<(RequestRow, Amount, bool)> = Vec::new();
     for (lease, adopted) in rows::leases(limit) {
@@ -104,7 +106,7 @@ pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow>
             slots,
             mode,
             since: Time(lease.granted_at),
-            note: adopted.then(|| "found running, and does not fit".to_owned()),
+            note: adopted.then(|| "adopted, exceeds capacity".to_owned()),
             ..RequestRow::default()
         };
         people.push((person, lease.amount, adopted));
@@ -112,13 +114,13 @@ pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow>
     people.into_iter().map(|(person, ..)| person).collect()
 }
 
-/// Slots, or the mode of a lock.
+/// Splits an amount into a slot count or a lock mode.
 fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
     let (slots, mode) = words::parts(amount);
     (slots.map(u64::from), mode)
 }
 
-/// The requests that wait for a limit or lock, or for those of its workers, in the order of its queue.
+/// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
 pub(super) fn queue(picture: &Picture, limit: &LimitKey) -> Vec<RequestRow> {
     let waiters = picture.snapshot.ledger.waiters(limit);
     let mut people: Vec<(RequestRow, &Waiter, Option<usize>)> = Vec::new();
@@ -161,7 +163,7 @@ pub(super) fn queue(picture: &Picture, limit: &LimitKey) -> Vec<RequestRow> {
     rows.collect()
 }
 
-/// The worker whose limit it waits for, and its priority.
+/// Formats the per-worker limit and the priority of a waiter, if either is notable.
 fn note(waiter: &Waiter, limit: &LimitKey) -> Option<String> {
     let worker = (waiter.limit != *limit).then(|| waiter.limit.text());
     let priority = (waiter.priority != 0).then(|| format!("priority {}", waiter.priority));
@@ -169,7 +171,7 @@ fn note(waiter: &Waiter, limit: &LimitKey) -> Option<String> {
     (!notes.is_empty()).then(|| notes.join(", "))
 }
 
-/// Whether two requests wait for the same, for the same reason.
+/// Returns whether two requests are waiting for the same thing for the same reason.
 fn are_alike(left: &Waiter, right: &Waiter) -> bool {
     let reason = |it: &Waiter| match &it.state {
         RequestState::Waiting(cause) => cause.clone().filter(|cause| !lacks_room(cause.reason())),
@@ -183,7 +185,7 @@ fn are_alike(left: &Waiter, right: &Waiter) -> bool {
         && reason(left) == reason(right)
 }
 
-/// The row of a pod or claim that a search has found, with its state.
+/// Returns the row of a search result, including its state.
 pub(super) fn found(picture: &Picture, read: &RequestRead) -> RequestRow {
     let waits = || told(&picture.snapshot, &read.view.uid).unwrap_or_else(Told::just_come);
     RequestRow {

@@ -1,5 +1,4 @@
-//! The results of a search: limits, pods, claims and Jobs by name, owner or kind, as in `job/render`. Pure; tested by
-//! `views_tests.rs`.
+//! Search for limits, pods, claims and Jobs by name, owner or kind, as in `job/render`.
 
 use serde::Serialize;
 
@@ -11,16 +10,16 @@ use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::workload::Workload;
 use crate::ledger::{LimitObject, Name};
 
-/// What a search has found.
+/// The results of a search.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Matches {
     pub(in crate::cli) limits: Vec<Line>,
     pub(in crate::cli) requests: Vec<RequestRow>,
-    /// There are more results than are shown.
+    /// Whether the results were truncated.
     pub(in crate::cli) more: bool,
 }
 
-/// Finds what has this text in its name. Requests that wait come first.
+/// Finds objects whose name contains `text`, ignoring case. Waiting requests come first.
 pub(super) fn found(picture: &Picture, text: &str, namespace: Option<&str>) -> Matches {
     let wanted = spellings(text);
     let has = |names: &[String]| {
@@ -55,7 +54,8 @@ pub(super) fn found(picture: &Picture, text: &str, namespace: Option<&str>) -> M
     }
 }
 
-/// The text, and the way in which this module writes it if it names a kind: `deploy/web` for `deployment.apps/web`.
+/// Returns the query and, if it names a kind, its canonical form: `deploy/web` for
+/// `deployment.apps/web`.
 fn spellings(text: &str) -> Vec<String> {
     let request = || {
         let (kind, name) = request::spelled(text)?;
@@ -79,7 +79,7 @@ fn names_of_limit(limit: &LimitObject) -> [String; 2] {
     ]
 }
 
-/// The names under which people know a request: its own, and those of its owner.
+/// Returns the searchable names of a request and its owner.
 fn names(read: &RequestRead) -> Vec<String> {
     let view = &read.view;
     let mut names = vec![

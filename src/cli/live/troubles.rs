@@ -1,5 +1,5 @@
-//! What needs a person: requests that cannot start, limits that are frozen or have too many holders, and missing admission
-//! policies, each with the command that helps. Pure; tested by `views_tests.rs`.
+//! Problems that need user action, each with a suggested command: blocked requests, quarantined or
+//! overcommitted limits, and missing admission policies.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,21 @@ use crate::cli::look::told::told;
 use crate::cli::look::words::Time;
 use crate::ledger::{Condition, LimitKey, LimitObject, Name, Trouble};
 
-/// What the trouble concerns if no controller responds.
-const EVERYTHING: &str = "Everything that waits";
+/// The subject of the problem that no controller is responding.
+const EVERYTHING: &str = "All waiting requests";
 
-/// Something that stays as it is until a person acts.
+/// A problem that persists until a user acts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct TroubleRow {
     pub(in crate::cli) who: String,
-    /// The first of these requests, or the limit.
+    /// The first affected request, or the affected limit.
     pub(in crate::cli) first: RequestRow,
     pub(in crate::cli) reason: String,
     pub(in crate::cli) message: String,
     pub(in crate::cli) command: String,
 }
 
-/// Everything that needs a person. Requests come before limits, and the longest wait first.
+/// Returns all problems. Requests come before limits, longest wait first.
 pub(super) fn troubles(picture: &Picture, namespace: Option<&str>) -> Vec<TroubleRow> {
     let mut stuck = picture.snapshot.ledger.troubles();
     stuck.extend(refused(picture));
@@ -42,7 +42,7 @@ pub(super) fn troubles(picture: &Picture, namespace: Option<&str>) -> Vec<Troubl
         .filter_map(|it| trouble(picture, it));
     let limits = picture.snapshot.limits.values();
     let limits = limits.filter(|it| namespace.is_none_or(|of| of == it.key.namespace.as_str()));
-    // If requests wait for a frozen limit, their line says what helps.
+    // If requests are blocked by a quarantined limit, their row already suggests the fix.
     let is_told = |key: &LimitKey| stuck.iter().any(|it| it.limit.as_ref() == Some(key));
     let frozen = limits.clone().filter(|it| !is_told(&it.key));
     let frozen = frozen.filter_map(|it| limit(picture, it));
@@ -51,7 +51,8 @@ pub(super) fn troubles(picture: &Picture, namespace: Option<&str>) -> Vec<Troubl
     all.take(ROWS_MAX).collect()
 }
 
-/// Requests that the API server keeps from starting, by their latest events. The ledger cannot know of them.
+/// Groups the requests whose updates the API server rejects, based on their latest events. The
+/// ledger cannot detect these.
 fn refused(picture: &Picture) -> impl Iterator<Item = Trouble> {
     let mut groups: BTreeMap<(&Name, &str), Trouble> = BTreeMap::new();
     let requests = picture.snapshot.requests.values().map(|it| &it.view);
@@ -66,7 +67,8 @@ fn refused(picture: &Picture) -> impl Iterator<Item = Trouble> {
     groups.into_values()
 }
 
-/// What is wrong with a limit, if it is frozen, or if requests wait for it because it has more holders than slots.
+/// Returns the problem of a limit that is quarantined, or that is overcommitted and has waiting
+/// requests.
 fn limit(picture: &Picture, object: &LimitObject) -> Option<TroubleRow> {
     let key = &object.key;
     if let Some(frozen) = condition(object, "Quarantined") {
@@ -81,7 +83,8 @@ fn limit(picture: &Picture, object: &LimitObject) -> Option<TroubleRow> {
     Some(of_limit(object, full, command))
 }
 
-/// That admission policies are missing. Each limit says so, and one is enough.
+/// Returns the problem of missing admission policies. Every limit has this condition, so it is
+/// reported only once.
 fn unguarded(object: &LimitObject) -> Option<TroubleRow> {
     let missing = condition(object, "Unguarded")?;
     Some(TroubleRow {
@@ -90,7 +93,7 @@ fn unguarded(object: &LimitObject) -> Option<TroubleRow> {
     })
 }
 
-/// A condition of a limit, if it holds.
+/// Returns the condition of type `kind`, if its status is true.
 fn condition<'a>(limit: &'a LimitObject, kind: &str) -> Option<&'a Condition> {
     let conditions = &limit.status.read()?.conditions;
     conditions.get(kind).filter(|it| it.holds)
@@ -117,7 +120,7 @@ fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
     let first = picture.snapshot.requests.get(&group.first)?;
     let told = told(&picture.snapshot, &group.first)?;
     if is_idle(&told.reason) {
-        // That concerns all requests, and is said once.
+        // This affects every request, so it is reported only once.
         return None;
     }
     let person = request_row::found(picture, first);
@@ -136,8 +139,10 @@ fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
     })
 }
 
-/// The trouble of everything that waits, if no controller responds although the caller cannot see whether one leads. What
-/// the caller can see is a warning above each view ([`Picture::warnings`]).
+/// Returns a problem for all waiting requests if no controller is responding and the controllers'
+/// health is unknown.
+///
+/// A known outage is displayed as a warning above every view instead ([`LiveSnapshot::warnings`]).
 fn unanswered(picture: &Picture, namespace: Option<&str>) -> Option<TroubleRow> {
     let snapshot = &picture.snapshot;
     let waiting = snapshot.requests.values().filter(|read| {

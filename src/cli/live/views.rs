@@ -1,5 +1,5 @@
-//! What the live views show of a picture: all limits, one limit, one pod or claim, or the results of a search. The core
-//! decides about order, reasons and sentences. Pure; tested by `views_tests.rs`.
+//! Builds the live views from a snapshot: the overview, one limit, one request, or search results.
+//! Order, reasons and messages come from the core.
 
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ use crate::cli::look::target::anywhere;
 use crate::cli::look::words::Time;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
-/// What the user looks at.
+/// The location that a view displays.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::cli) enum Subject {
     /// All limits and locks.
@@ -25,12 +25,12 @@ pub(in crate::cli) enum Subject {
     All,
     Limit(LimitKey),
     Request(HolderKind, Name, Name),
-    /// Everything that has this text in its name.
+    /// A search for objects whose name contains this string.
     Found(String),
 }
 
 impl Subject {
-    /// The limit, lock, pod, claim or Job of this name: `kind` is the word for what it is.
+    /// Returns the route of one object. `kind` is `limit`, `lock`, `pod`, `claim` or `job`.
     pub(in crate::cli) fn one(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let limit = |kind| {
             let name = name.replace(':', SEGMENT_SEPARATOR);
@@ -62,37 +62,37 @@ pub(in crate::cli) enum View {
     },
 }
 
-/// All limits and locks, those with a queue first.
+/// An overview of all limits and locks, starting with those that have a queue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct All {
-    /// Requests that wait because of any of these limits.
+    /// The number of requests blocked by any of these limits.
     pub(in crate::cli) waiting: usize,
-    /// Since when the first of these requests has waited.
+    /// The time at which the oldest of these requests started waiting.
     pub(in crate::cli) since: Option<Time>,
     pub(in crate::cli) trouble: Vec<TroubleRow>,
     pub(in crate::cli) limits: Vec<Line>,
-    /// Number of limits and locks that are left out, because there are too many.
+    /// The number of limits and locks omitted because of [`ROWS_MAX`].
     pub(in crate::cli) more: usize,
 }
 
-/// One limit or lock.
+/// The view of one limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Limit {
     #[serde(flatten)]
     pub(in crate::cli) line: Line,
-    /// The message of the condition Ready, if the limit is not ready.
+    /// The message of the `Ready` condition, if the limit is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
     pub(in crate::cli) past: Vec<Sample>,
-    /// The limits of a family's workers.
+    /// The per-worker limits of a family.
     pub(in crate::cli) workers: Vec<Line>,
     pub(in crate::cli) holders: Vec<RequestRow>,
     pub(in crate::cli) queue: Vec<RequestRow>,
-    /// Commands that change the limit: the purpose, and the command.
+    /// Commands that modify the limit, as (description, command).
     pub(in crate::cli) changes: Vec<(&'static str, String)>,
 }
 
-/// The view that the user asks for. If a namespace is given, lists have only the objects of that namespace.
+/// Builds the view for a route. If `namespace` is set, lists are restricted to that namespace.
 pub(in crate::cli) fn view(picture: &Picture, asked: &Subject, namespace: Option<&str>) -> View {
     match asked {
         Subject::All => View::All(all(picture, namespace)),
@@ -114,7 +114,7 @@ pub(in crate::cli) fn view(picture: &Picture, asked: &Subject, namespace: Option
     }
 }
 
-/// The commands that show the same in a terminal.
+/// Returns the CLI commands that are equivalent to a view.
 pub(in crate::cli) fn commands(asked: &Subject, namespace: Option<&str>) -> Vec<String> {
     match asked {
         Subject::All => vec![match namespace {
@@ -136,7 +136,7 @@ pub(in crate::cli) fn commands(asked: &Subject, namespace: Option<&str>) -> Vec<
 
 fn gone(what: &str) -> View {
     View::Gone {
-        message: format!("{what} is not there any more, or may not be read"),
+        message: format!("{what} does not exist, or you do not have permission to read it"),
     }
 }
 
@@ -198,20 +198,20 @@ fn limit(picture: &Picture, object: &LimitObject) -> Limit {
     }
 }
 
-/// Commands that change a limit or lock. The page shows them, and runs none.
+/// Returns commands that modify a limit or lock. The page displays them but never runs them.
 fn changes(object: &LimitObject, mode: Option<&str>) -> Vec<(&'static str, String)> {
     let (key, here) = (&object.key, anywhere(&object.key));
     let mut changes = Vec::new();
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
         let more = spec.capacity.saturating_add(1);
-        changes.push(("More slots", set_slots(key, more)));
+        changes.push(("Add slots", set_slots(key, more)));
     }
     changes.push(match mode {
-        Some("Paused") => ("Grant again", format!("sluice resume {here}")),
-        _ => ("Grant nothing for a while", format!("sluice pause {here}")),
+        Some("Paused") => ("Resume granting", format!("sluice resume {here}")),
+        _ => ("Pause granting", format!("sluice pause {here}")),
     });
     changes.push((
-        "Free the slots of a holder that is gone",
+        "Release the slots of a terminated holder",
         format!("sluice release {here} --holder NAME --force --reason WHY"),
     ));
     changes

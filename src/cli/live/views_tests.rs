@@ -1,4 +1,4 @@
-//! Tests of the live views, with sample objects.
+//! Tests for the live views.
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ fn slots(text: &str) -> Value {
     json!({"sluice.dev/slots": text})
 }
 
-/// A waiting pod that belongs to a Job.
+/// Returns a waiting pod owned by a Job.
 fn of_job(job: &str, name: &str, minute: u32, asked: &str) -> DynamicObject {
     let mut pod = waiting(name, minute, slots(asked));
     pod.metadata.owner_references = serde_json::from_value(json!([
@@ -111,7 +111,7 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
                 "LimitNotFound",
                 "sluice create db --slots N -n team"
             ),
-            // More slots for all are no remedy for one pod that asks for too many.
+            // Raising the limit for everyone is not a fix for one oversized request.
             ("pod team/huge", "ExceedsLimit", "sluice why huge -n team"),
             ("pod team/odd", "BadAnnotation", "sluice why odd -n team"),
         ]
@@ -127,7 +127,7 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
     assert_eq!(why(&picture, "patient").answer.command, None);
 }
 
-/// A second limit under a wrong name would protect nothing.
+/// A second limit under a misspelled name would protect nothing.
 #[test]
 fn a_typing_error_is_corrected_and_gets_no_second_limit() {
     let objects = [
@@ -176,7 +176,7 @@ fn a_view_says_first_that_no_controller_is_at_work() {
             matches!(&warnings[..], [only] if only.contains(command)),
             "{warnings:?}"
         );
-        // It is said once: what needs attention has other causes.
+        // The outage is reported once, and not repeated in the problem list.
         let all = all(&picture);
         let repeats = |it: &&TroubleRow| it.reason == reason;
         assert_eq!(all.trouble.iter().find(repeats), None);
@@ -185,7 +185,7 @@ fn a_view_says_first_that_no_controller_is_at_work() {
     }
 }
 
-/// Who may see neither Deployments nor the Lease learns it from the requests.
+/// Without access to the Deployments or the Lease, the outage is inferred from the requests.
 #[test]
 fn a_controller_that_cannot_be_seen_and_does_not_respond_needs_attention() {
     let mut free = limit("free", json!({"slots": 1}), &[]);
@@ -201,10 +201,10 @@ fn a_controller_that_cannot_be_seen_and_does_not_respond_needs_attention() {
         .iter()
         .map(|it| (&*it.who, &*it.first.name, &*it.command))
         .collect();
-    assert_eq!(told, [("Everything that waits", "first", "sluice check")]);
+    assert_eq!(told, [("All waiting requests", "first", "sluice check")]);
 }
 
-/// Only events tell that the API server refuses to start a pod.
+/// Only events reveal that the API server rejects the update that starts a pod.
 #[test]
 fn pods_that_are_refused_need_attention() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
@@ -281,13 +281,13 @@ fn the_view_of_a_pod_says_the_same_as_sluice_why() {
     let pods = [of_job("frames", "a", 1, "gpu")];
     let picture = picture(&[gpu], &pods);
     let why = why(&picture, "a");
-    assert_eq!(why.headline(), "Pod team/a has waited for 9m");
+    assert_eq!(why.headline(), "Pod team/a has been waiting for 9m");
     assert_eq!(why.owner.as_deref(), Some("Job frames"));
     assert_eq!(why.answer.reason, "WaitingForSlots");
     let brief = [
-        "it waits for a slot of gpu",
-        "1 of 1 are taken",
-        "it is next",
+        "waiting for 1 slot of gpu",
+        "1 of 1 in use",
+        "next in the queue",
     ];
     assert_eq!(why.brief, brief);
     assert_eq!(why.holders[0].name, "holder");

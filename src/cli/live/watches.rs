@@ -1,7 +1,8 @@
-//! Keeps the objects of the API server up to date, with one watch for each kind. A watch lists first and recovers by
-//! itself. After an outage all watches begin anew, because a connection may be dead without an error. What the caller may
-//! not list is found out once at the start, and noted: a watch would repeat a refused list again and again. Tested on the
-//! real control plane (`tests/it/cli/live.rs`).
+//! Keeps the cache current, with one list-and-watch loop per kind.
+//!
+//! Watches recover from errors automatically. After an outage they are all restarted, because a
+//! connection can be dead without reporting an error. List permissions are probed once at startup,
+//! because a watch would retry a forbidden list indefinitely. Tested in `tests/it/cli/live.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,34 +33,34 @@ use crate::controller::lists::{self, Listed};
 use crate::controller::translate::{Guarded, LimitWire, PodWire, label_map, limit_of};
 use crate::ledger::{LimitKind, Micros};
 
-/// Longest wait until the answer to a request begins.
+/// The timeout for the start of a response.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
-/// Longest time without data on a connection. A healthy watch is never quiet for so long.
+/// The idle timeout of a connection. A healthy watch is never idle for this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How often the Lease of the controllers is read.
+/// The interval at which the controllers' Lease is polled.
 const CONTROLLERS_EVERY: Duration = Duration::from_secs(5);
 
-/// The watches, and the objects that they have shown.
+/// The running watches and their cache.
 pub(in crate::cli) struct Live {
     pub(super) known: Shared,
     pub(super) clock: ServerClock,
-    /// What the caller may not read. This is found out at the start.
+    /// The user's read permissions, probed at startup.
     pub(super) rights: Rights,
-    /// Signals that `known` has changed.
+    /// Signals that the cache has changed.
     pub(super) changed: watch::Sender<()>,
-    /// Tells all watches to begin anew.
+    /// Signals all watches to restart.
     again: watch::Sender<()>,
-    /// Client for requests other than the watches.
+    /// The client for requests other than the watches.
     pub(in crate::cli) client: Client,
-    /// Address of the API server, as text for people.
+    /// The address of the API server, for display.
     pub(in crate::cli) server: String,
     /// The current namespace.
     pub(in crate::cli) namespace: String,
     tasks: JoinSet<()>,
 }
 
-/// One kind of object: its plural for messages, and its API resource.
+/// A kind to watch: its plural name for messages, and its API resource.
 struct Source(&'static str, fn() -> ApiResource);
 
 const LIMITS: Source = Source("limits", resource::<ConcurrencyLimit>);
@@ -73,7 +74,7 @@ fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
     ApiResource::erase::<K>(&())
 }
 
-/// How much of a kind may be listed.
+/// The scope in which the user can list a kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reach {
     All,
@@ -83,8 +84,8 @@ enum Reach {
 }
 
 impl Live {
-    /// Connects, and starts to watch everything that the caller may read. `priority_max` is the controller's
-    /// `--max-priority`.
+    /// Connects and starts watching every kind that the user can read. `priority_max` is the
+    /// controller's `--max-priority`.
     pub(in crate::cli) async fn begin(
         scope: &Scope,
         priority_max: Option<i32>,
@@ -114,7 +115,7 @@ impl Live {
             live.may_list(&NAMESPACES, None),
         );
         let claims = match claims {
-            // Installations without the CRD have no claims.
+            // An installation without the CRD has no claims.
             Err(error) if error.is_not_found() => None,
             reach => Some(reach?),
         };
@@ -142,26 +143,28 @@ impl Live {
         Ok(live)
     }
 
-    /// The time, by the server's clock.
+    /// Returns the current time on the server's clock.
     pub(in crate::cli) fn now(&self) -> Micros {
         Micros(self.clock.micros())
     }
 
-    /// The one namespace that the views show. If the user asks for none, but may read only one, it is that.
+    /// Returns the namespace to restrict the views to: the requested one, or the current one if the
+    /// user can read no other.
     pub(in crate::cli) fn shown(&self, asked: Option<&str>) -> Option<String> {
         let only = self.rights.only.is_some().then_some(&*self.namespace);
         asked.or(only).map(str::to_owned)
     }
 
-    /// Notes what the caller may not list: limits, and then pods, claims and Jobs.
+    /// Records the user's list permissions. `requests` holds the scopes for pods, claims and Jobs,
+    /// in that order.
     ///
     /// # Errors
-    /// If the caller may not list limits at all.
+    /// Fails if the user cannot list limits in any scope.
     fn note_rights(&mut self, limits: Reach, requests: [Option<Reach>; 3]) -> Result<(), CliError> {
         let own = &self.namespace;
         if limits == Reach::Nothing {
             return Err(CliError::Missing(format!(
-                "you may not list limits, neither of all namespaces nor of namespace {own}; -n chooses another namespace, and a cluster administrator can give you the role sluice-viewer in namespace {own}"
+                "permission denied: cannot list limits cluster-wide or in namespace {own}; use -n to select another namespace, or ask a cluster administrator for the sluice-viewer role in {own}"
             )));
         }
         if limits == Reach::Own {
@@ -176,7 +179,7 @@ impl Live {
         let (only_own, none) = (of(Reach::Own), of(Reach::Nothing));
         if !only_own.is_empty() {
             let note = format!(
-                "you may list the {} of namespace {own} only: those of others are neither shown nor counted",
+                "you have permission to list {} only in namespace {own}; those in other namespaces are not shown or counted",
                 only_own.join(", ")
             );
             let unseen = match requests.contains(&Some(Reach::Own)) {
@@ -187,7 +190,7 @@ impl Live {
         }
         if !none.is_empty() {
             let note = format!(
-                "you may not list the {} of any namespace: those that wait are neither shown nor counted",
+                "you do not have permission to list {} in any namespace; any that are waiting are not shown or counted",
                 none.join(", ")
             );
             self.rights.lack(Unseen::All, note);
@@ -210,7 +213,7 @@ impl Live {
     }
 
     fn watch_pods(&mut self, reach: Reach, priority_max: Option<i32>) {
-        // Pods that have ended hold nothing.
+        // Terminated pods hold nothing.
         let ours = Config::default()
             .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
             .fields("status.phase!=Succeeded,status.phase!=Failed");
@@ -256,17 +259,17 @@ impl Live {
         })
     }
 
-    /// Finds out whether the caller may list a kind in this namespace, or in all, with a list of one object.
+    /// Probes for permission to list a kind in `namespace`, or cluster-wide, by listing one object.
     async fn may_list(&self, source: &Source, namespace: Option<&str>) -> Result<bool, CliError> {
         let api = server::api::<DynamicObject>(&self.client, &source.1(), namespace);
         match api.list(&ListParams::default().limit(1)).await {
             Ok(_) => Ok(true),
             Err(kube::Error::Api(status)) if status.code == 403 => Ok(false),
-            Err(error) => Err(failed(format!("{} cannot be listed", source.0), error)),
+            Err(error) => Err(failed(format!("failed to list {}", source.0), error)),
         }
     }
 
-    /// Keeps one kind up to date.
+    /// Spawns the watch for one kind.
     fn follow<K: Listed, T: Send + 'static>(
         &mut self,
         source: &Source,
@@ -306,7 +309,7 @@ impl Live {
         });
     }
 
-    /// Finds out again and again whether controllers are at work.
+    /// Spawns a task that polls the health of the controllers.
     fn watch_controllers(&mut self) {
         let (known, changed) = (self.known.clone(), self.changed.clone());
         let (client, clock) = (self.client.clone(), self.clock.clone());
@@ -322,7 +325,7 @@ impl Live {
         });
     }
 
-    /// Records the numbers of all limits at regular times.
+    /// Spawns a task that periodically samples all limits into the history.
     fn remember(&mut self) {
         let (known, clock) = (self.known.clone(), self.clock.clone());
         self.tasks.spawn(async move {
@@ -330,7 +333,7 @@ impl Live {
             loop {
                 times.tick().await;
                 let mut known = known.lock();
-                // Nothing is known about the time of an outage.
+                // Record no samples during an outage, since the usage is unknown.
                 if known.stopped().is_none() {
                     let now = Micros(clock.micros());
                     let limits = known.limits_by(now);

@@ -1,5 +1,7 @@
-//! Reads claims that wait and claims that hold slots. If the caller may not read claims, or the server does not know
-//! them, the output has a note. It still shows limits, locks and pods.
+//! Reads waiting and granted claims.
+//!
+//! If the user cannot read claims, or the CRD is missing, commands print a note and still display
+//! limits, locks and pods.
 
 use kube::Client;
 use kube::api::{DynamicObject, ListParams};
@@ -12,7 +14,7 @@ use crate::cli::table::printable;
 use crate::controller::translate;
 use crate::ledger::{ClaimPhase, HolderKind, RequestView};
 
-/// Reads a claim as the controller does.
+/// Parses a claim as the controller does.
 pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestRead {
     let text = |part: &str, field: &str| {
         let text = object.data[part][field].as_str().unwrap_or_default();
@@ -39,7 +41,7 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
     }
 }
 
-/// The phase of a claim. `Releasing` and `Reusable` tell more than its status does.
+/// Returns the display phase of a claim: the status phase, refined by `Releasing` and `Reusable`.
 fn phase(view: &RequestView) -> String {
     let word = view.claim.as_ref().map(|it| (it.phase.word(), it.release));
     match word {
@@ -51,7 +53,8 @@ fn phase(view: &RequestView) -> String {
     .to_owned()
 }
 
-/// Whether a claim affects the order of a queue: it waits, or its program keeps it for the next acquisition.
+/// Returns whether a claim affects queue order: it is waiting, or its client has pooled it for
+/// reuse.
 pub(in crate::cli) fn decides_order(view: &RequestView) -> bool {
     let is_kept = view.claim.as_ref().is_some_and(|claim| {
         claim.reuse.is_some() && claim.phase == ClaimPhase::Granted && !claim.release
@@ -59,7 +62,7 @@ pub(in crate::cli) fn decides_order(view: &RequestView) -> bool {
     !view.is_gate_open() || is_kept
 }
 
-/// All claims that affect the order of a queue.
+/// Lists all claims that affect queue order.
 pub(in crate::cli) async fn deciding_order(
     client: &Client,
     namespace: Option<&str>,

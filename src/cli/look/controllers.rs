@@ -1,11 +1,11 @@
-//! Whether a controller leads, and which namespaces it serves. Limits and pods keep the last state that a controller
-//! wrote, so they look healthy while none runs.
+//! Controller health: whether a leader is elected, and which namespaces it serves.
 //!
-//! The Lease of the controllers says whether one leads. Its place, and the namespaces that are served, are arguments in
-//! the Deployment of the release. A caller who may not list Deployments looks for the Lease where the documentation
-//! installs the chart. What cannot be read is [`Pulse::Unknown`], and views then say nothing about controllers. All
-//! commands judge this here. The judgement is pure and tested below; the rest is tested on real control planes
-//! (`tests/it/cli/alone.rs`).
+//! Limits and pods retain the last state that a controller wrote, so they look healthy even when no
+//! controller is running. Leadership is therefore read from the election Lease. The Lease's
+//! location and the served namespaces come from the arguments in the release's Deployment. Without
+//! permission to list Deployments, the Lease is read from its documented default location. If that
+//! fails too, the health is [`ControllerHealth::Unknown`] and commands print no warning. Tested
+//! against real control planes in `tests/it/cli/no_controller.rs`.
 
 use std::collections::BTreeSet;
 
@@ -23,38 +23,39 @@ use crate::ledger::Micros;
 
 /// Reason of a request in a namespace that no controller serves.
 pub(in crate::cli) const UNSERVED: &str = "NamespaceNotServed";
-/// Labels of the Deployment, whatever the release is called.
+/// The label selector for the controller Deployment of any release.
 const LABELS: &str = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=controller";
-/// Namespace and name of the Lease, if the chart is installed as documented.
+/// The namespace and name of the Lease if the chart is installed as documented.
 const USUAL_LEASE: (&str, &str) = ("sluice-system", "sluice");
-/// A Lease may be older than its duration by this much, because clocks differ and tell whole seconds.
+/// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
 const CLOCKS_DIFFER_SECONDS: u64 = 2;
 
-/// Whether a controller is at work.
+/// The health of the controllers that serve a namespace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(in crate::cli) enum Pulse {
-    /// The caller may not see it, or the controller needs no Lease.
+    /// The Lease cannot be read, or leader election is disabled.
     #[default]
     Unknown,
-    /// This controller leads, in this term.
+    /// The current leader and its term.
     Leads(String, u64),
-    /// No controller leads, since this time. `None`: none has ever led.
+    /// No leader since this time, or `None` if there has never been one.
     Silent(Option<Micros>),
-    /// Controllers serve other namespaces only.
+    /// No release serves the namespace.
     Unserved,
 }
 
-/// The releases of a cluster, as far as they can be seen.
+/// The releases that are visible to the user.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::cli) struct Controllers {
-    /// The namespaces that each release serves (none means all), and whether it is at work.
+    /// The served namespaces (empty means all) and the health of each release.
     releases: Vec<(Vec<String>, Pulse)>,
-    /// These are all releases, so a namespace that none of them serves is served by no controller.
+    /// Whether `releases` is complete, so that a namespace it does not cover is known to be
+    /// unserved.
     all: bool,
 }
 
 impl Controllers {
-    /// Looks for the controllers of a cluster. What cannot be read is unknown.
+    /// Discovers the controllers of a cluster. Read errors result in unknown health.
     pub(in crate::cli) async fn read(client: &Client, clock: &ServerClock) -> Self {
         let found = releases(client, None).await.unwrap_or_default();
         if found.is_empty() {
@@ -77,7 +78,7 @@ impl Controllers {
         }
     }
 
-    /// Whether a controller is at work for this namespace.
+    /// Returns the health of the release that serves `namespace`.
     pub(in crate::cli) fn of(&self, namespace: &str) -> Pulse {
         let serves =
             |served: &[String]| served.is_empty() || served.iter().any(|it| it == namespace);
@@ -93,7 +94,7 @@ impl Controllers {
         }
     }
 
-    /// What a view of these namespaces has to say first, because nothing is granted there.
+    /// Returns the reasons why nothing is being granted in these namespaces.
     pub(in crate::cli) fn warnings<'a>(
         &self,
         namespaces: impl IntoIterator<Item = &'a str>,
@@ -110,7 +111,7 @@ impl Controllers {
         let mut warnings: Vec<String> = silent.into_iter().map(no_leader).collect();
         if !unserved.is_empty() {
             warnings.push(format!(
-                "{}; `{}` starts what waits there, without slots",
+                "{}; run `{}` to start the waiting pods without slots",
                 no_service(&unserved.join(", ")),
                 ungate(&unserved.join(","))
             ));
@@ -120,7 +121,8 @@ impl Controllers {
 }
 
 impl Server {
-    /// What a command about these namespaces has to say first, because nothing is granted there.
+    /// Reads the controllers' health and returns the reasons why nothing is being granted in these
+    /// namespaces.
     pub(in crate::cli) async fn warnings<'a>(
         &self,
         namespaces: impl IntoIterator<Item = &'a str>,
@@ -130,42 +132,44 @@ impl Server {
     }
 }
 
-/// Says that nothing is granted, and since when.
+/// Formats the warning that no leader is elected.
 pub(in crate::cli) fn no_leader(since: Option<Micros>) -> String {
     let since = match since {
         Some(since) => format!(
-            "nothing has been granted since {}, because no controller leads",
+            "nothing has been granted since {} because no leader is elected",
             words::moment(since)
         ),
-        None => "nothing is granted, because no controller has ever led".to_owned(),
+        None => {
+            "nothing is being granted because no controller has ever been elected leader".to_owned()
+        }
     };
-    format!("{since}; `sluice check` says what is wrong")
+    format!("{since}; run `sluice check` to diagnose")
 }
 
-/// Says that no controller serves a namespace, or several.
+/// Formats the warning that no controller serves one or more namespaces.
 pub(in crate::cli) fn no_service(namespaces: &str) -> String {
     format!(
-        "no controller serves namespace {namespaces} (controller.namespaces of the chart), so nothing is granted or counted there"
+        "no controller serves namespace {namespaces} (see the chart's controller.namespaces), so nothing is granted or counted there"
     )
 }
 
-/// The command that starts what waits in these namespaces, without slots.
+/// Returns the command that starts the waiting pods in these namespaces without slots.
 pub(in crate::cli) fn ungate(namespaces: &str) -> String {
     format!("sluice ungate-all --namespaces {namespaces}")
 }
 
-/// Whether a request with this reason waits because no controller is at work for it.
+/// Returns whether `reason` means that no controller is handling the request.
 pub(in crate::cli) fn is_idle(reason: &str) -> bool {
     ["NoController", UNSERVED].contains(&reason)
 }
 
-/// The Deployment of the controllers of a release.
+/// The controller Deployment of a release.
 pub(in crate::cli) struct Release {
     pub(in crate::cli) deployment: Deployment,
     arguments: Vec<String>,
 }
 
-/// All releases in a namespace, or in the cluster.
+/// Lists the releases in a namespace, or in the whole cluster.
 pub(in crate::cli) async fn releases(
     client: &Client,
     namespace: Option<&str>,
@@ -179,7 +183,7 @@ pub(in crate::cli) async fn releases(
     Ok(found.items.into_iter().map(Release::of).collect())
 }
 
-/// What the Lease of an election says. `None`: it does not exist, or cannot be understood.
+/// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.
 async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<Record>> {
     let kind = GroupVersionKind::gvk("coordination.k8s.io", "v1", "Lease");
     let resource = ApiResource::from_gvk(&kind);
@@ -191,7 +195,7 @@ async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Opt
         .map(|it| it.record))
 }
 
-/// Judges a Lease. Its holder leads if it has renewed it in time.
+/// Derives the health from a Lease. Its holder is the leader if it renewed the Lease in time.
 fn judge(record: Option<&Record>, now: Micros) -> Pulse {
     let Some(record) = record else {
         return Pulse::Silent(None);
@@ -214,25 +218,25 @@ impl Release {
         }
     }
 
-    /// The spec of the Deployment's pods.
+    /// Returns the spec of the Deployment's pod template.
     pub(in crate::cli) fn pod(&self) -> Option<&PodSpec> {
         pod(&self.deployment)
     }
 
-    /// The namespaces that the controllers serve. Empty means all.
+    /// Returns the served namespaces. Empty means all.
     pub(in crate::cli) fn namespaces(&self) -> Vec<String> {
         let listed = self.argument("--namespaces").unwrap_or_default();
         let names = listed.split(',').filter(|it| !it.is_empty());
         names.map(str::to_owned).collect()
     }
 
-    /// Namespace and name of the Lease that the controllers share.
+    /// Returns the namespace and name of the election Lease.
     pub(in crate::cli) fn lease(&self) -> (&str, &str) {
         let argument = |flag| self.argument(flag).unwrap_or_default();
         (argument("--lease-namespace"), argument("--lease-name"))
     }
 
-    /// Whether one of its controllers leads.
+    /// Reads the release's Lease and returns its health.
     pub(in crate::cli) async fn pulse(
         &self,
         client: &Client,
@@ -246,7 +250,8 @@ impl Release {
         Ok(judge(record.as_ref(), Micros(clock.micros())))
     }
 
-    /// The value of a flag. If a flag is given several times, the last value counts, as in the controller.
+    /// Returns the value of a controller flag. If the flag is repeated, the last value wins, as in
+    /// the controller.
     pub(in crate::cli) fn argument(&self, flag: &str) -> Option<&str> {
         let next = self.arguments.iter().skip(1).map(Some).chain([None]);
         let values = self.arguments.iter().zip(next).filter_map(|(it, next)| {
@@ -265,7 +270,7 @@ fn pod(deployment: &Deployment) -> Option<&PodSpec> {
 
 #[cfg(test)]
 impl Controllers {
-    /// Releases for these namespaces, for tests of views.
+    /// Creates releases with the given namespaces and health.
     pub(in crate::cli) fn for_test(releases: &[(&[&str], Pulse)]) -> Self {
         let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
         let releases = releases
@@ -330,11 +335,11 @@ mod tests {
         assert_eq!(
             controllers.warnings(["a", "b", "d"]),
             [
-                "nothing has been granted since 2026-11-21 10:10:00 UTC, because no controller leads; `sluice check` says what is wrong",
-                "no controller serves namespace d (controller.namespaces of the chart), so nothing is granted or counted there; `sluice ungate-all --namespaces d` starts what waits there, without slots",
+                "nothing has been granted since 2026-11-21 10:10:00 UTC because no leader is elected; run `sluice check` to diagnose",
+                "no controller serves namespace d (see the chart's controller.namespaces), so nothing is granted or counted there; run `sluice ungate-all --namespaces d` to start the waiting pods without slots",
             ]
         );
-        // Without the right to see all releases, another one may serve the namespace.
+        // Without permission to list all releases, an unseen one may serve the namespace.
         assert_eq!(Controllers::default().of("a"), Pulse::Unknown);
     }
 }

@@ -1,6 +1,8 @@
-//! The latest events of controllers about pods. A controller knows more than limits and pods show, and people who may
-//! not read the limits have only these events. For a claim, its status says the same. Tested on the real control plane
-//! (`tests/it/cli/told.rs`).
+//! Reads the latest controller events for pods and Jobs.
+//!
+//! Events carry causes that limits and pods do not reveal, and are the only source for users who
+//! cannot read the limits. Claims report the same information in their status. Tested in
+//! `tests/it/cli/request_status.rs`.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +16,19 @@ use crate::api::names;
 use crate::cli::table::printable;
 use crate::ledger::{Name, Uid};
 
-/// Most pods whose events are read in one call: each pod needs a request to the API server.
+/// The maximum number of pods to read events for in one call. Each pod costs one API request.
 const HEARD_MAX: usize = 32;
-/// Most events of one reason that are listed in one call.
+/// The maximum number of events to list per reason.
 const LISTED_MAX: u32 = 500;
 
-/// Reasons of events that concern writes which the API server refuses. Neither limits nor pods show them.
+/// The reasons for writes that the API server rejected. These are visible only in events.
 pub(in crate::cli) const REFUSALS: [&str; 2] = ["RevealRefused", "AbortRefused"];
 
-/// A reason in one word, and a message.
+/// A CamelCase reason and a message.
 pub(in crate::cli) type Word = (String, String);
 
-/// The latest event about each of these pods, if there is one and the caller may read it. The server keeps an event for
-/// about an hour.
+/// Returns the latest event of each pod, omitting pods with no readable event. The API server
+/// retains events for about an hour.
 pub(in crate::cli) async fn last(
     client: &Client,
     pods: impl IntoIterator<Item = (Uid, Name)>,
@@ -45,8 +47,8 @@ pub(in crate::cli) async fn last(
     read.into_iter().flatten().collect()
 }
 
-/// The pods about which a controller has said that the API server refuses its writes. Of this namespace, or of all. `None`
-/// if the caller may not list its events.
+/// Returns the pods with a rejected-write event, in `namespace` or cluster-wide. Returns `None` if
+/// the events cannot be listed.
 pub(in crate::cli) async fn refused(
     client: &Client,
     namespace: Option<&str>,
@@ -74,7 +76,7 @@ pub(in crate::cli) async fn refused(
 }
 
 fn newest(events: Vec<Event>) -> Option<Word> {
-    // "Pending" says nothing, so it does not hide an earlier event.
+    // `Pending` carries no information, so it must not hide an earlier event.
     let ours = events
         .into_iter()
         .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))

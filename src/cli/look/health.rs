@@ -1,4 +1,5 @@
-//! Classifies a pod that holds slots but is not doing its work. Pure; [`super::unhealthy`] reads the objects.
+//! Diagnoses pods that hold slots but are not doing their work. [`super::unhealthy`] reads the
+//! objects.
 
 use jiff::Timestamp;
 use kube::api::DynamicObject;
@@ -8,17 +9,17 @@ use super::request::RequestRead;
 use crate::cli::table::printable;
 use crate::ledger::{Containers, End, Micros, Span};
 
-/// Time that a kubelet has to report a termination after the pod's grace period is over.
+/// How long after a pod's grace period the kubelet has to report its termination.
 const REPORTED_WITHIN: Span = Span::seconds(30);
-/// Reasons of a waiting container that are part of a normal start.
+/// Container waiting reasons that are part of a normal start.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The parts of a pod's status that the controller does not read.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Health {
-    /// Why a container cannot start, such as `CrashLoopBackOff`.
+    /// The reason why a container cannot start, such as `CrashLoopBackOff`.
     waiting_reason: Option<String>,
-    /// When the grace period of the pod's deletion is over.
+    /// The end of the deletion grace period.
     deletion_deadline: Option<Micros>,
     /// Whether the node lifecycle controller has marked the pod as not ready, which it does when the node is not ready.
     pub(super) is_marked_not_ready: bool,
@@ -37,7 +38,8 @@ impl Health {
         Self {
             waiting_reason: reasons.find(|it| !STARTING.contains(it)).map(printable),
             deletion_deadline: deletion.and_then(|it| micros(it.0)),
-            // A kubelet gives a reason, and only a readiness gate makes it report the two conditions differently.
+            // The kubelet always sets a reason, and reports the two conditions differently only if
+            // there is a readiness gate.
             is_marked_not_ready: ready["status"] == "False"
                 && ready["reason"].is_null()
                 && condition(status, "ContainersReady")["status"] == "True",
@@ -77,7 +79,8 @@ pub(in crate::cli) struct Problem {
     pub(in crate::cli) description: String,
 }
 
-/// Returns the problem of a holder. `pod` is `None` if it no longer exists, and `is_node_ready` if the node was not read.
+/// Returns the problem of a holder, if any. `pod` is `None` if it no longer exists, and
+/// `is_node_ready` is `None` if the node was not read.
 pub(super) fn diagnose(
     pod: Option<&RequestRead>,
     is_node_ready: Option<bool>,

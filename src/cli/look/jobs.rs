@@ -1,5 +1,6 @@
-//! Reads Jobs that ask for slots as a whole, both waiting ones and holders. If the caller may not read Jobs, the output
-//! has a note, and the command does not fail.
+//! Reads Jobs that request slots as a whole, whether waiting or holding.
+//!
+//! If the user cannot read Jobs, commands print a note instead of failing.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, RequestView};
 /// The values of PriorityClasses by name. The default class is also listed under an empty name.
 pub(in crate::cli) type Classes = BTreeMap<String, i32>;
 
-/// Reads the PriorityClasses, as a controller does. If the caller may not read them, every Job has priority 0.
+/// Reads the PriorityClasses as the controller does. If they cannot be listed, every Job gets
+/// priority 0.
 pub(in crate::cli) async fn classes(client: &Client) -> Classes {
     let api: Api<PriorityClass> = Api::all(client.clone());
     let listed = api.list(&ListParams::default()).await;
@@ -36,23 +38,23 @@ pub(in crate::cli) async fn classes(client: &Client) -> Classes {
     classes
 }
 
-/// The fields of a Job that say whether it asks for slots as a whole.
+/// Parses the fields that determine whether a Job requests slots as a whole.
 fn wire(object: &DynamicObject) -> Result<JobWire, String> {
     let value = serde_json::to_value(object).map_err(|error| error.to_string())?;
     serde_json::from_value(value).map_err(|error| error.to_string())
 }
 
-/// Why a Job does not ask for slots as a whole; `None` if it does.
+/// Returns the reason why Sluice does not manage a Job as a whole, or `None` if it does.
 pub(in crate::cli) fn left_alone(object: &DynamicObject) -> Option<LeftAlone> {
     wire(object).map_or(Some(LeftAlone::AsksNothing), |wire| wire.left_alone())
 }
 
-/// What else suspends and resumes a Job; `None` if nothing does.
+/// Returns the other controller that suspends and resumes a Job, if any.
 pub(in crate::cli) fn starter(object: &DynamicObject) -> Option<Starter> {
     wire(object).ok()?.starter()
 }
 
-/// Reads a Job as the controller does.
+/// Parses a Job as the controller does.
 pub(in crate::cli) fn read(
     object: &DynamicObject,
     classes: &Classes,
@@ -82,13 +84,13 @@ pub(in crate::cli) fn read(
     })
 }
 
-/// The condition that says why the Job has failed.
+/// Returns the Job's `Failed` condition, if it is true.
 fn failed(object: &DynamicObject) -> Option<&Value> {
     let mut conditions = object.data["status"]["conditions"].as_array()?.iter();
     conditions.find(|it| it["type"] == "Failed" && it["status"] == "True")
 }
 
-/// The status of a Job, as kubectl prints it.
+/// Returns the status of a Job as kubectl prints it.
 fn phase(object: &DynamicObject, view: &RequestView) -> &'static str {
     match view.progress.phase {
         PodPhase::Terminal if failed(object).is_some() => "Failed",
@@ -99,8 +101,10 @@ fn phase(object: &DynamicObject, view: &RequestView) -> &'static str {
     }
 }
 
-/// Why a Job has failed, from its status. If it gave up waiting, the status shows only the deadline that Sluice set to
-/// fail the Job, so the reason comes from its annotations.
+/// Returns the reason and message of a failed Job.
+///
+/// If the Job stopped waiting, its status shows only the deadline that Sluice set to fail it, so
+/// the reason is inferred from its annotations.
 fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
     let failed = failed(object)?;
     if view.attempt == Some(Attempt::TimedOut) {
@@ -111,7 +115,8 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
     Some((text("reason"), text("message")))
 }
 
-/// Why a Job gave up waiting, as far as its annotations tell. An event gives the exact reason, but only for an hour.
+/// Infers why a Job stopped waiting from its annotations. The event has the exact reason, but
+/// expires after an hour.
 fn gave_up(view: &RequestView) -> (&'static str, &'static str) {
     let (fails, latest) = match &view.ask {
         Ask::Wants(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
@@ -121,16 +126,16 @@ fn gave_up(view: &RequestView) -> (&'static str, &'static str) {
         (_, false) => ("SlotTimeout", "it waited longer than sluice.dev/timeout"),
         (false, true) => (
             "Superseded",
-            "a newer request took its place (sluice.dev/only-latest)",
+            "a newer request replaced it (sluice.dev/only-latest)",
         ),
         (true, true) => (
             "SlotTimeout",
-            "it waited longer than sluice.dev/timeout, or a newer request took its place (sluice.dev/only-latest)",
+            "it waited longer than sluice.dev/timeout, or a newer request replaced it (sluice.dev/only-latest)",
         ),
     }
 }
 
-/// All Jobs that wait for slots as a whole.
+/// Lists all Jobs that are waiting for slots as a whole.
 pub(in crate::cli) async fn waiting(
     client: &Client,
     namespace: Option<&str>,

@@ -1,7 +1,7 @@
-//! Which credential plugins may run: the user's policy for kubectl (`kuberc`), which kubectl obeys since 1.35.
+//! Enforces the credential plugin policy in the user's `kuberc`, as kubectl does since 1.35.
 //!
-//! A kubeconfig may name any program. People who restrict these programs for kubectl expect the same of `kubectl sluice`.
-//! Programs with the SDK do not read this file, as other clients of Kubernetes do not. Tested below.
+//! A kubeconfig can run any executable, and users who restrict this for kubectl expect the same of
+//! `kubectl sluice`. Like other Kubernetes client libraries, the SDK does not read this file.
 
 use std::ffi::OsStr;
 use std::io::{self, Read as _};
@@ -12,10 +12,10 @@ use serde::Deserialize;
 
 use crate::cli::error::CliError;
 
-/// Largest `kuberc`, in bytes. It has some lines for each alias.
+/// The maximum size of a `kuberc` in bytes. Real files have only a few lines per alias.
 const SIZE_MAX: u64 = 1024 * 1024;
 
-/// The part of a `kuberc` that concerns plugins.
+/// The plugin-related fields of a `kuberc`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Preference {
@@ -24,15 +24,15 @@ struct Preference {
     credential_plugin_allowlist: Vec<Entry>,
 }
 
-/// A program that may run.
+/// An allowed plugin.
 #[derive(Debug, Deserialize)]
 struct Entry {
-    /// Its path, or a name to look up. Version 1.35 calls it `name`.
+    /// A path, or a name to look up in `PATH`. kubectl 1.35 calls this field `name`.
     #[serde(alias = "name")]
     command: String,
 }
 
-/// Refuses this plugin if the user's `kuberc` does not allow it.
+/// Fails if the user's `kuberc` does not allow `plugin`.
 pub(super) fn permit(plugin: &str) -> Result<(), CliError> {
     file().map_or(Ok(()), |(file, is_named)| {
         permit_by(plugin, &file, is_named)
@@ -58,13 +58,13 @@ fn permit_by(plugin: &str, file: &Path, is_named: bool) -> Result<(), CliError> 
 
 fn refused(plugin: &str, file: &Path, why: &str) -> CliError {
     CliError::Usage(format!(
-        "credential plugin {plugin} may not run: {why}. Change {}, which kubectl obeys too",
+        "credential plugin {plugin} is not allowed: {why}. Edit {}, which also applies to kubectl",
         file.display()
     ))
 }
 
-/// The file that kubectl reads: `KUBERC`, else `~/.kube/kuberc`, and whether `KUBERC` names it. `None` if the user has
-/// turned it off.
+/// Returns the file that kubectl reads (`KUBERC`, or else `~/.kube/kuberc`) and whether `KUBERC`
+/// named it. Returns `None` if kuberc is disabled.
 fn file() -> Option<(PathBuf, bool)> {
     let off = |name: &str, value: &str| std::env::var_os(name).is_some_and(|it| it == value);
     if off("KUBECTL_KUBERC", "false") || off("KUBERC", "off") {
@@ -82,13 +82,14 @@ fn read(file: &Path) -> io::Result<String> {
     file.take(SIZE_MAX + 1).read_to_string(&mut text)?;
     match text.len() as u64 > SIZE_MAX {
         true => Err(io::Error::other(format!(
-            "it has more than {SIZE_MAX} bytes"
+            "the file is larger than {SIZE_MAX} bytes"
         ))),
         false => Ok(text),
     }
 }
 
-/// Whether this text allows a plugin, and else why not. `path` is where programs are looked up.
+/// Evaluates the policy in `text` for `plugin`, returning the reason on denial. `path` is the
+/// executable search path.
 fn judge(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
     for document in serde_yaml::Deserializer::from_str(text) {
         let said = Option::<Preference>::deserialize(document).map_err(|it| it.to_string())?;
@@ -103,24 +104,23 @@ fn judge(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
                 let wanted = found(plugin, path);
                 match allowed.any(|it| is_same(&it.command, plugin, wanted.as_deref(), path)) {
                     true => Ok(()),
-                    false => Err("credentialPluginAllowlist does not have it".to_owned()),
+                    false => Err("it is not in credentialPluginAllowlist".to_owned()),
                 }
             }
-            other => Err(format!(
-                "credentialPluginPolicy is {other}, which is unknown"
-            )),
+            other => Err(format!("unknown credentialPluginPolicy {other}")),
         };
     }
     Ok(())
 }
 
-/// Whether an entry names this plugin: with the same text, or because both are found at the same path.
+/// Returns whether an allowlist entry matches the plugin, either literally or by resolving to the
+/// same path.
 fn is_same(entry: &str, plugin: &str, wanted: Option<&Path>, path: &OsStr) -> bool {
     Path::new(entry) == Path::new(plugin)
         || wanted.is_some() && found(entry, path).as_deref() == wanted
 }
 
-/// Where a program is found: a name in the folders of PATH, a path as it is.
+/// Resolves an executable: searches `path` for a bare name, and makes any other path absolute.
 fn found(program: &str, path: &OsStr) -> Option<PathBuf> {
     if program.contains('/') {
         return std::path::absolute(program).ok();
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn plugins_run_as_kubectl_lets_them() {
-        // Every Unix has this program at this path.
+        // `/bin/sh` exists on every Unix.
         let (path, login) = (OsStr::new("/none:/bin"), "/bin/sh");
         let policy = |rest: &str| format!("kind: Preference\ncredentialPluginPolicy: {rest}\n");
         let only = |key: &str, program: &str| {

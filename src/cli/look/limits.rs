@@ -1,4 +1,5 @@
-//! Reads limits and locks. If an object cannot be understood, its row says so.
+//! Reads and patches limits and locks. Unparsable objects are still returned, so that their rows
+//! can report the error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,19 +16,20 @@ use crate::client::ServerClock;
 use crate::controller::translate;
 use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt};
 
-/// The API for limits or locks in the namespace of this one.
+/// Returns the API handle for the kind and namespace of `target`.
 pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
     let resource = kind::resource(target.kind);
     Api::namespaced_with(client.clone(), target.namespace.as_str(), &resource)
 }
 
-/// Reads a limit or lock as its status would be if it were written now.
+/// Parses a limit or lock, refilling a rate limit up to `now`.
 pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
     let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
     later(translate::limit(kind, object), elapsed)
 }
 
-/// When a status was last written. It has no such time, but the server records it in `managedFields`.
+/// Returns the time of the last status write. The status has no such field, but the API server
+/// records it in `managedFields`.
 fn written_at(object: &DynamicObject) -> Option<Micros> {
     let fields = object.metadata.managed_fields.iter().flatten();
     let of_status = fields.filter(|it| it.subresource.as_deref() == Some("status"));
@@ -35,7 +37,7 @@ fn written_at(object: &DynamicObject) -> Option<Micros> {
     u64::try_from(at.0.as_microsecond()).ok().map(Micros)
 }
 
-/// The limit as its status would be if it were written so much later: slots of a rate limit have come back since.
+/// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.
 pub(in crate::cli) fn later(mut limit: LimitObject, elapsed: Span) -> LimitObject {
     let decay = limit.spec.read().and_then(|spec| spec.decay);
     if let (Some(decay), Parsed::Read(status)) = (decay, &mut limit.status)
@@ -47,7 +49,7 @@ pub(in crate::cli) fn later(mut limit: LimitObject, elapsed: Span) -> LimitObjec
     limit
 }
 
-/// All limits or locks of a namespace, or of every one.
+/// Lists the limits or the locks in a namespace, or cluster-wide.
 pub(in crate::cli) async fn list(
     client: &Client,
     clock: &ServerClock,
@@ -62,7 +64,7 @@ pub(in crate::cli) async fn list(
     Ok(read.collect())
 }
 
-/// All limits and locks of a namespace, or of every one.
+/// Lists both limits and locks in a namespace, or cluster-wide.
 pub(in crate::cli) async fn list_both(
     client: &Client,
     clock: &ServerClock,
@@ -73,7 +75,7 @@ pub(in crate::cli) async fn list_both(
     Ok(found)
 }
 
-/// Reads a limit or lock. If it does not exist, the error says what to write instead.
+/// Reads a limit or lock. If it does not exist, the error includes a suggestion.
 pub(in crate::cli) async fn get(
     server: &Server,
     target: &LimitKey,
@@ -91,16 +93,16 @@ pub(in crate::cli) async fn find(
 ) -> Result<Option<DynamicObject>, CliError> {
     let api = api(&server.client, target);
     let found = api.get_opt(target.name.as_str()).await;
-    found.map_err(|source| failed(format!("{target} cannot be read"), source))
+    found.map_err(|source| failed(format!("failed to read {target}"), source))
 }
 
-/// The error for a limit or lock that does not exist, with a remedy.
+/// Builds the error for a missing limit or lock, with a suggestion.
 pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
     let other = target.other_kind();
     let namespace = &target.namespace;
     let remedy = if let Ok(Some(_)) = find(server, &other).await {
         format!(
-            "there is a {} of that name: write {}/{}",
+            "there is a {} with that name: use {}/{}",
             other.kind.word(),
             kind::short(other.kind),
             other.text()
@@ -111,18 +113,18 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
             return no_namespace(&server.namespace);
         }
         format!(
-            "there is no namespace {namespace}. What stands before a / in a key is a namespace: in a name write - instead, as in {namespace}-{name}"
+            "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
         )
     } else if let Some(meant) = target.meant_as_slots() {
         meant
     } else if let Some(there) = elsewhere(server, target).await {
         let name = there.text();
         format!(
-            "{there} does, and serves namespace {}: write {}/{name} to use it",
+            "{there} exists and serves namespace {}: use {}/{name} to refer to it",
             server.namespace, there.namespace
         )
     } else if let Some(there) = misspelt(server, target).await {
-        format!("is {there} meant? `sluice limits -n {namespace}` lists all")
+        format!("did you mean {there}? Run `sluice limits -n {namespace}` to list limits and locks")
     } else {
         let slots = match target.kind {
             LimitKind::Limit => " --slots N",
@@ -130,14 +132,14 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         };
         let short = target.short();
         format!(
-            "`sluice limits -n {namespace}` lists all, `sluice create {short}{slots} -n {namespace}` creates it"
+            "run `sluice limits -n {namespace}` to list limits and locks, or `sluice create {short}{slots} -n {namespace}` to create it"
         )
     };
     CliError::Missing(format!("{target} does not exist; {remedy}"))
 }
 
-/// The limit or lock of this name in another namespace that serves the current one. Only a caller who may list those of all
-/// namespaces learns of it.
+/// Finds a limit or lock of the same name in another namespace that serves the current one.
+/// Requires permission to list cluster-wide.
 async fn elsewhere(server: &Server, target: &LimitKey) -> Option<LimitKey> {
     let resource = kind::resource(target.kind);
     let api = server::api(&server.client, &resource, None);
@@ -163,7 +165,7 @@ async fn elsewhere(server: &Server, target: &LimitKey) -> Option<LimitKey> {
     found.into_iter().find(serves).map(|it| it.key)
 }
 
-/// The limit or lock that is there and has nearly this name, as commands take it.
+/// Finds an existing limit or lock with a similar name, and returns it in command-line form.
 async fn misspelt(server: &Server, target: &LimitKey) -> Option<String> {
     let namespace = Some(target.namespace.as_str());
     let all = list(&server.client, &server.clock, target.kind, namespace);
@@ -173,20 +175,21 @@ async fn misspelt(server: &Server, target: &LimitKey) -> Option<String> {
     Some(there.short())
 }
 
-/// The error for a current namespace that does not exist.
+/// Builds the error for a current namespace that does not exist.
 pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
     CliError::Missing(format!(
-        "namespace {name} does not exist; `kubectl get namespaces` lists them, and -n chooses one"
+        "namespace {name} does not exist; run `kubectl get namespaces` to list them, and select one with -n"
     ))
 }
 
-/// Whether a namespace is known not to exist.
+/// Returns whether a namespace is known not to exist.
 pub(in crate::cli) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(server.client.clone());
     matches!(namespaces.get_opt(name).await, Ok(None))
 }
 
-/// Changes a limit or lock, unless it was deleted and created again since it was read.
+/// Applies a merge patch to a limit or lock. A UID precondition makes it fail if the object was
+/// recreated since it was read.
 pub(in crate::cli) async fn merge(
     server: &Server,
     target: &LimitKey,
@@ -194,10 +197,10 @@ pub(in crate::cli) async fn merge(
     patch: Value,
 ) -> Result<DynamicObject, CliError> {
     let patched = merge_in(&server.client, target, object, patch).await;
-    patched.map_err(|source| failed(format!("{target} cannot be changed"), source))
+    patched.map_err(|source| failed(format!("failed to update {target}"), source))
 }
 
-/// The same, with the server's own error.
+/// Like [`merge`], but returns the raw API error.
 pub(in crate::cli) async fn merge_in(
     client: &Client,
     target: &LimitKey,
@@ -211,13 +214,13 @@ pub(in crate::cli) async fn merge_in(
         .await
 }
 
-/// Whether a limit serves namespaces that it selects by their labels.
+/// Returns whether a limit selects the namespaces that it serves by label.
 pub(in crate::cli) fn selects(limit: &LimitObject) -> bool {
     let spec = limit.spec.read();
     spec.is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
 }
 
-/// Whether a limit is a family, in which each worker has a limit of its own.
+/// Returns whether a limit is a family, which has a separate limit for each worker.
 pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
     object.data["spec"]["perWorker"].is_object()
 }

@@ -1,20 +1,20 @@
-//! What several commands read from the server, and how they describe it.
+//! Reads cluster state and explains it. Shared by several commands.
 //!
-//! - [`controllers`]: whether a controller leads, and which namespaces it serves.
-//! - [`server`]: which API server, and in which namespace: kubectl's rules. `kuberc`: which credential plugins may run.
-//! - [`kind`], [`target`]: how people name limits and locks.
-//! - [`names`]: namespaces, objects and labels as arguments, which are never empty.
-//! - [`limits`], [`owned`]: reading limits and locks, and finding the family of a worker's limit.
-//! - [`request`], [`pods`], [`claims`], [`jobs`]: reading waiting requests and holders; [`workload`]: the owners of
-//!   pods.
-//! - [`events`]: what a controller has reported about pods; [`told`]: why a request waits, the same in all commands.
-//! - [`unhealthy`], [`health`]: holders that have terminated, cannot start, or are on a node that is not ready.
-//! - [`remedy`]: the command that helps a request that cannot start.
-//! - [`snapshot`]: everything that decides which request is next, in a ledger that grants nothing.
-//! - [`rows`], [`words`]: what is shown of a limit; ages, modes and amounts as words.
+//! - [`controller_health`]: whether a leader is elected, and which namespaces it serves.
+//! - [`limits`], [`family`]: limits and locks, and the family of a per-worker limit.
+//! - [`request`], [`pods`], [`claims`], [`jobs`], [`waiting`]: waiting requests and holders.
+//!   [`workload`]: the owners of pods.
+//! - [`events`]: the controller's events. [`request_status`]: the reason why a request is waiting,
+//!   consistent across commands.
+//! - [`explain`]: the full explanation of one pod, claim or Job.
+//! - [`unhealthy`], [`health`]: holders that have terminated, cannot start, or are on a node that
+//!   is not ready.
+//! - [`suggest`]: the command that unblocks a request.
+//! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
+//! - [`rows`]: output rows for limits and holders.
 //!
-//! This module never writes to the server. The functions from objects to rows and sentences are pure and tested beside
-//! their code; the rest is tested on a real control plane (`tests/it/cli`).
+//! Apart from the patch helpers in [`limits`], this module never writes to the API server. Its I/O
+//! is tested against a real control plane in `tests/it/cli`.
 
 pub(super) mod claims;
 pub(super) mod controllers;

@@ -1,5 +1,7 @@
-//! Names of objects, and labels, as arguments. An empty value is refused when the arguments are parsed: it usually
-//! comes from an unset variable, and must never mean "everything". Pure except for [`namespaces_exist`]; tested below.
+//! Validation of object names and labels in command-line arguments.
+//!
+//! Empty values are rejected during parsing: they usually come from an unset variable, and must
+//! never mean "everything".
 
 use std::ops::Deref;
 use std::str::FromStr;
@@ -9,30 +11,30 @@ use kube::{Api, Client, Error};
 
 use crate::cli::error::{CliError, failed};
 
-/// Longest namespace, label value and name of a label without its prefix.
+/// The maximum length of a namespace, a label value, or a label name without its prefix.
 const LABEL_MAX: usize = 63;
-/// Longest name of an object, and prefix of a label.
+/// The maximum length of an object name or a label prefix.
 const SUBDOMAIN_MAX: usize = 253;
 
-/// Why a text is not a valid name.
+/// The reason why a name is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(in crate::cli) enum BadName {
-    /// The text is empty.
-    #[error("it is empty, as when a variable is not set; write a name, or leave the option out")]
+    /// The name is empty.
+    #[error("the value is empty (is a variable unset?); specify a name or omit the option")]
     Empty,
-    /// The text is too long. The number is the allowed length.
-    #[error("it has more than {0} characters")]
+    /// The name exceeds the given maximum length.
+    #[error("must be at most {0} characters")]
     TooLong(usize),
-    /// The text has characters that are not allowed. The hint says what to write.
-    #[error("write {0}")]
+    /// The name contains invalid characters. The string describes the expected format.
+    #[error("expected {0}")]
     Characters(&'static str),
 }
 
-/// A namespace.
+/// A validated namespace name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Namespace(String);
 
-/// The name of an object.
+/// A validated object name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct ObjectName(String);
 
@@ -40,7 +42,7 @@ impl FromStr for Namespace {
     type Err = BadName;
 
     fn from_str(text: &str) -> Result<Self, BadName> {
-        let hint = "lower case letters, digits and '-', as in team-a";
+        let hint = "lowercase letters, digits and '-', such as team-a";
         check(text, LABEL_MAX, is_subdomain_part, hint)?;
         Ok(Self(text.to_owned()))
     }
@@ -50,7 +52,7 @@ impl FromStr for ObjectName {
     type Err = BadName;
 
     fn from_str(text: &str) -> Result<Self, BadName> {
-        let hint = "lower case letters, digits, '-' and '.', as in sluice-gate";
+        let hint = "lowercase letters, digits, '-' and '.', such as sluice-gate";
         check(text, SUBDOMAIN_MAX, is_subdomain, hint)?;
         Ok(Self(text.to_owned()))
     }
@@ -72,9 +74,9 @@ impl Deref for ObjectName {
     }
 }
 
-/// The name of a label, such as `team` or `example.com/team`.
+/// Validates a label name, such as `team` or `example.com/team`.
 pub(in crate::cli) fn check_label(text: &str) -> Result<(), BadName> {
-    let hint = "the name of a label, as in team or example.com/team";
+    let hint = "a label name, such as team or example.com/team";
     let (prefix, name) = match text.split_once('/') {
         Some((prefix, name)) => (Some(prefix), name),
         None => (None, text),
@@ -83,16 +85,17 @@ pub(in crate::cli) fn check_label(text: &str) -> Result<(), BadName> {
     prefix.map_or(Ok(()), |it| check(it, SUBDOMAIN_MAX, is_subdomain, hint))
 }
 
-/// The value of a label, which may be empty.
+/// Validates a label value, which may be empty.
 pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), BadName> {
-    let hint = "letters, digits, '-', '_' and '.', with a letter or digit first and last";
+    let hint = "letters, digits, '-', '_' and '.', starting and ending with a letter or digit";
     match text {
         "" => Ok(()),
         text => check(text, LABEL_MAX, is_label_word, hint),
     }
 }
 
-/// Fails if one of these namespaces does not exist. If the caller may not read namespaces, they are assumed to exist.
+/// Fails if any of the namespaces does not exist. Namespaces that the user cannot read are assumed
+/// to exist.
 pub(in crate::cli) async fn namespaces_exist(
     client: &Client,
     names: &[Namespace],
@@ -103,17 +106,17 @@ pub(in crate::cli) async fn namespaces_exist(
             Ok(Some(_)) => {}
             Ok(None) => {
                 return Err(CliError::Missing(format!(
-                    "namespace {name} does not exist, so nothing was changed; `kubectl get namespaces` lists them"
+                    "namespace {name} does not exist, so nothing was changed; run `kubectl get namespaces` to list them"
                 )));
             }
             Err(Error::Api(status)) if status.code == 403 => {}
-            Err(source) => return Err(failed(format!("namespace {name} cannot be read"), source)),
+            Err(source) => return Err(failed(format!("failed to read namespace {name}"), source)),
         }
     }
     Ok(())
 }
 
-/// Fails if a text is empty, too long, or does not have the form that the hint describes.
+/// Fails if `text` is empty, too long, or not in the format that `hint` describes.
 fn check(
     text: &str,
     most: usize,
@@ -140,7 +143,8 @@ fn is_label_word(text: &str) -> bool {
     is_word(text, |it| it.is_ascii_alphabetic(), "-_.")
 }
 
-/// Whether a text has only letters, digits and these other characters, with a letter or digit first and last.
+/// Returns whether `text` consists of letters, digits and `others`, and starts and ends with a
+/// letter or digit.
 fn is_word(text: &str, is_letter: impl Fn(char) -> bool, others: &str) -> bool {
     let is_plain = |it: char| it.is_ascii_digit() || is_letter(it);
     text.starts_with(is_plain)

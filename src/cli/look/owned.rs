@@ -1,5 +1,7 @@
-//! The family of a worker's limit. The controller undoes changes that a person makes to such a limit. So commands that
-//! change a limit first check whether it belongs to a family. Tested on a real control plane (`tests/it/cli`).
+//! Finds the family that owns a per-worker limit.
+//!
+//! The controller reverts manual edits to such a limit, so commands that modify a limit check for a
+//! family first.
 
 use kube::api::DynamicObject;
 
@@ -7,15 +9,15 @@ use super::{Server, limits};
 use crate::cli::error::CliError;
 use crate::ledger::{LimitKey, LimitKind, Name};
 
-/// The family of a worker's limit.
+/// The family of a per-worker limit.
 pub(in crate::cli) struct Family {
     pub(in crate::cli) target: LimitKey,
     pub(in crate::cli) object: DynamicObject,
     pub(in crate::cli) worker: Name,
 }
 
-/// The family that a limit belongs to. The limit may not exist yet: Sluice creates it when a pod needs it. `None` if
-/// the limit belongs to no family.
+/// Returns the family that a limit belongs to, if any. The limit itself need not exist, since
+/// Sluice creates it on demand.
 pub(in crate::cli) async fn family(
     server: &Server,
     limit: &LimitKey,

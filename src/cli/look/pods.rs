@@ -1,4 +1,4 @@
-//! Reads pods that wait and pods that hold slots.
+//! Reads waiting pods and pods that hold slots.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,11 @@ use crate::cli::table::printable;
 use crate::controller::translate::{self, PodStatusWire, PodWire};
 use crate::ledger::{HolderKind, Name, RequestView};
 
-/// Most holders of a namespace that are read one by one. If there are more, the pods of the namespace are listed first.
+/// The maximum number of holders per namespace to read individually. Above this, the namespace's
+/// pods are listed first.
 const SINGLY_MAX: usize = 16;
 
-/// Reads a pod as the controller does.
+/// Parses a pod as the controller does.
 pub(in crate::cli) fn read(
     object: &DynamicObject,
     priority_max: Option<i32>,
@@ -32,7 +33,7 @@ pub(in crate::cli) fn read(
     })
 }
 
-/// The same for a pod that is already parsed. Callers that read thousands of pods use this.
+/// Like [`read`], but for an already deserialized pod. Used by callers that read thousands of pods.
 pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> RequestRead {
     let (meta, status) = (&wire.metadata, &wire.status);
     let asks = names::ASKING_ANNOTATIONS
@@ -66,7 +67,7 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
     }
 }
 
-/// The state of a pod in one word.
+/// Returns the display phase of a pod.
 fn shown_phase(phase: Option<String>, view: &RequestView) -> String {
     match phase.as_deref() {
         Some(over @ ("Succeeded" | "Failed")) => over,
@@ -77,7 +78,7 @@ fn shown_phase(phase: Option<String>, view: &RequestView) -> String {
     .to_owned()
 }
 
-/// Why a pod has failed, as its status says.
+/// Returns the reason and message in the status of a failed pod.
 fn failure(status: &PodStatusWire) -> Option<Word> {
     let reason = status.reason.as_deref()?;
     let message = status.message.as_deref().unwrap_or_default();
@@ -85,7 +86,7 @@ fn failure(status: &PodStatusWire) -> Option<Word> {
     failed.then(|| (printable(reason), printable(message)))
 }
 
-/// Why the scheduler has found no node for a pod.
+/// Returns the scheduler's message if the pod is unschedulable.
 fn unscheduled(status: &PodStatusWire) -> Option<String> {
     let mut conditions = status.conditions.iter();
     let scheduled = conditions.find(|it| it.kind == "PodScheduled")?;
@@ -93,8 +94,8 @@ fn unscheduled(status: &PodStatusWire) -> Option<String> {
     (scheduled.reason.as_deref() == Some("Unschedulable")).then(|| printable(why))
 }
 
-/// All pods that may wait for slots: those with Sluice's label that are pending. Invalid pods are left out, with a
-/// note.
+/// Lists the pods that may be waiting for slots: pending pods with Sluice's label. Invalid pods are
+/// skipped with a note.
 pub(in crate::cli) async fn waiting(
     client: &Client,
     namespace: Option<&str>,
@@ -110,7 +111,7 @@ pub(in crate::cli) async fn waiting(
         match read(&object, priority_max) {
             Ok(pod) => found.push(pod),
             Err(why) => notes.push(format!(
-                "pod {} is invalid and is left out: {why}",
+                "skipping invalid pod {}: {why}",
                 object.metadata.name.as_deref().unwrap_or_default()
             )),
         }
@@ -119,7 +120,8 @@ pub(in crate::cli) async fn waiting(
     Ok(found)
 }
 
-/// Finds these pods by listing, in namespaces with more than [`SINGLY_MAX`] of them.
+/// Fetches pods with one list per namespace, for namespaces that have more than [`GETS_MAX`] of
+/// them.
 pub(super) async fn listed(client: &Client, places: &Places) -> Facts {
     let mut found = Facts::new();
     let mut by_namespace: BTreeMap<&Name, usize> = BTreeMap::new();
@@ -135,14 +137,15 @@ pub(super) async fn listed(client: &Client, places: &Places) -> Facts {
                 found.insert(pod.view.uid.clone(), Some(pod));
             }
         });
-        // Pods that cannot be listed are read one by one. If that fails too, their rows say so.
+        // If the list fails, the caller reads the pods individually. If that fails too, their rows
+        // report it.
         let _ = listed.await;
     }
     found.retain(|uid, _| places.contains_key(uid));
     found
 }
 
-/// The text of one annotation of an object.
+/// Returns the value of an annotation.
 pub(in crate::cli) fn annotation<'a>(object: &'a DynamicObject, name: &str) -> Option<&'a str> {
     let annotations = object.metadata.annotations.as_ref()?;
     annotations.get(name).map(String::as_str)

@@ -1,13 +1,15 @@
-//! The command that helps a request which cannot start until a user or an operator acts. It is shown, never run. A
-//! command that switches a protection off is not shown: a second limit beside the one that was meant, or more slots for
-//! all because one request asks for too many. Pure; tested by `live/views_tests.rs`.
+//! Suggests a command for a request that is blocked until a user or an operator acts.
+//!
+//! Suggestions are displayed, never run. Commands that would defeat a limit are never suggested,
+//! such as creating a second limit under a misspelled name, or raising a limit for one oversized
+//! request. Tested in `live/views_tests.rs`.
 
 use super::controllers::{UNSERVED, ungate};
 use super::snapshot::Snapshot;
 use super::target::anywhere;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Uid};
 
-/// The command that helps against this reason, if a single command is enough.
+/// Returns the command that resolves `reason`, if a single command does.
 pub(in crate::cli) fn command(reason: &str, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
     let view = snapshot.requests.get(uid).map(|it| &it.view);
     if reason == UNSERVED {
@@ -36,13 +38,14 @@ pub(in crate::cli) fn command(reason: &str, uid: &Uid, snapshot: &Snapshot) -> O
     }
 }
 
-/// Whether a controller knows what is meant by a missing limit, and the caller cannot see it.
+/// Returns whether the controller has a suggestion for a missing limit that is based on objects the
+/// user cannot read.
 fn says_more(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, known: &str) -> bool {
     let said = snapshot.said_of_missing(uid, missing);
     said.is_some_and(|said| said != known)
 }
 
-/// The command that sets the slots of a limit.
+/// Returns the command that sets the slots of a limit.
 pub(in crate::cli) fn set_slots(limit: &LimitKey, slots: impl std::fmt::Display) -> String {
     format!(
         "sluice set slots {} {slots} -n {}",

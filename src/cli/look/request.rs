@@ -1,5 +1,5 @@
-//! A pod, claim or Job as commands show it: the request for the ledger, and more facts for people. [`pods`], [`claims`]
-//! and [`jobs`] read these objects.
+//! The CLI's view of a pod, claim or Job: the request as the ledger sees it, plus details for
+//! display. [`pods`], [`claims`] and [`jobs`] parse the objects.
 
 use std::collections::BTreeMap;
 
@@ -17,50 +17,51 @@ use super::{claims, jobs, pods, server, words};
 use crate::api::{SlotClaim, names};
 use crate::ledger::{HolderKind, Lease, Name, RequestView, Uid};
 
-/// Most objects that are read at the same time.
+/// The maximum number of concurrent reads.
 pub(super) const READS_MAX: usize = 8;
 
-/// A pod, claim or Job as commands show it.
+/// A parsed pod, claim or Job.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct RequestRead {
     pub(in crate::cli) view: RequestView,
-    /// The phase or state, in one word.
+    /// The display phase.
     pub(in crate::cli) phase: String,
-    /// The request asks for a higher priority than it has by itself. Only its controller knows whether it may.
+    /// Whether the request sets a priority above its default. Only the controller knows whether
+    /// that is allowed.
     pub(in crate::cli) asks_above: bool,
-    /// The object asks for slots, locks or rate limits.
+    /// Whether the object requests slots, locks or rate limits.
     pub(in crate::cli) asks: bool,
-    /// The holder's own description, from a claim.
+    /// The holder description of a claim.
     pub(in crate::cli) holder: Option<String>,
     /// The workload of a pod.
     pub(in crate::cli) workload: Option<Workload>,
-    /// What the pod or Job belongs to, as text for people.
+    /// The owner of the pod or Job, for display.
     pub(in crate::cli) owner: Option<String>,
-    /// The version of a Deployment's template that the pod was made from.
+    /// The `pod-template-hash` of a Deployment's pod.
     pub(in crate::cli) template: Option<String>,
-    /// Reason and message in the status of a claim, or of a pod or Job that has failed.
+    /// The reason and message in the status of a claim, or of a failed pod or Job.
     pub(in crate::cli) said: Option<Word>,
-    /// Why the scheduler has found no node for the pod.
+    /// The scheduler's message, if the pod is unschedulable.
     pub(in crate::cli) unscheduled: Option<String>,
-    /// The scheduling gates that other controllers have put on the pod.
+    /// The scheduling gates of other controllers.
     pub(in crate::cli) other_gates: Vec<String>,
     /// Symptoms of a pod that is not doing its work. Only [`pods::read`] fills them in.
     pub(in crate::cli) health: Health,
 }
 
-/// Namespace and name of each request that is looked up.
+/// The namespace and name of each object to look up, by UID.
 pub(in crate::cli) type Places = BTreeMap<Uid, (Name, Name)>;
 
-/// What was read about each holder. `None` if no object with that uid exists.
+/// The lookup result for each holder: `None` if no object with that UID exists.
 pub(in crate::cli) type Facts = BTreeMap<Uid, Option<RequestRead>>;
 
-/// Namespace and name of the holders of these leases.
+/// Returns the keys of the holders of these leases.
 pub(in crate::cli) fn places<'a>(leases: impl Iterator<Item = &'a Lease>) -> Places {
     let place = |it: &Lease| (it.uid.clone(), (it.namespace.clone(), it.name.clone()));
     leases.map(place).collect()
 }
 
-/// The pods, claims or Jobs of a namespace, or of all.
+/// Returns the API handle for pods, claims or Jobs, in a namespace or cluster-wide.
 pub(in crate::cli) fn api(
     client: &Client,
     kind: HolderKind,
@@ -74,7 +75,7 @@ pub(in crate::cli) fn api(
     server::api(client, &resource, namespace)
 }
 
-/// Reads an object as the controller does, except for the priority that a PriorityClass gives to a Job.
+/// Parses an object as the controller does, except that a Job's PriorityClass is ignored.
 pub(in crate::cli) fn read(
     kind: HolderKind,
     object: &DynamicObject,
@@ -86,15 +87,15 @@ pub(in crate::cli) fn read(
     }
 }
 
-/// Looks up these pods, claims or Jobs. An object that is gone has the value `None`. One that cannot be read is left
-/// out.
+/// Looks up pods, claims or Jobs. Deleted objects map to `None`, and objects that cannot be read
+/// are omitted.
 pub(in crate::cli) async fn facts(client: &Client, kind: HolderKind, places: &Places) -> Facts {
     let mut found = match kind {
         HolderKind::Pod => pods::listed(client, places).await,
         HolderKind::Claim | HolderKind::Job => Facts::new(),
     };
     let rest = places.iter().filter(|it| !found.contains_key(it.0));
-    // These are copies, so that the future can move between threads.
+    // Clone the keys so that the future is `Send`.
     let rest = rest.map(|(uid, place)| (uid.clone(), place.clone()));
     let rest: Vec<(Uid, (Name, Name))> = rest.collect();
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
@@ -112,7 +113,7 @@ pub(in crate::cli) async fn facts(client: &Client, kind: HolderKind, places: &Pl
     found
 }
 
-/// The kind, as in the field `kind` of objects.
+/// Returns the API `kind` of a holder.
 pub(in crate::cli) fn kind(kind: HolderKind) -> &'static str {
     match kind {
         HolderKind::Pod => "Pod",
@@ -121,12 +122,12 @@ pub(in crate::cli) fn kind(kind: HolderKind) -> &'static str {
     }
 }
 
-/// The name of a request as commands take it: `a` for a pod, `claim/a` for a claim.
+/// Returns the name of a request in command-line form: `a` for a pod, `claim/a` for a claim.
 pub(in crate::cli) fn short(kind: HolderKind, name: &str) -> String {
     words::short(kind.word(), name)
 }
 
-/// Reads NAME or KIND/NAME. `None` if the kind is unknown or the name is missing.
+/// Parses NAME or KIND/NAME. Returns `None` if the kind is unknown or the name is missing.
 pub(in crate::cli) fn spelled(text: &str) -> Option<(Option<HolderKind>, &str)> {
     let Some((kind, name)) = text.split_once('/') else {
         return (!text.is_empty()).then_some((None, text));
@@ -142,7 +143,7 @@ pub(in crate::cli) fn spelled(text: &str) -> Option<(Option<HolderKind>, &str)> 
     (!name.is_empty() && !name.contains('/')).then_some((Some(kind), name))
 }
 
-/// Whether a request in this phase has ended, so that it needs no slots any more.
+/// Returns whether `phase` is terminal, so that the request no longer needs slots.
 pub(in crate::cli) fn is_over(phase: &str) -> bool {
     matches!(
         phase,

@@ -1,5 +1,5 @@
-//! Rows that show a limit or lock, and its holders. Pure functions turn objects into rows. Programs read the names of
-//! the fields with `-o json`, so these names must not change.
+//! Output rows for limits, locks and their holders. The field names are part of the `-o json`
+//! format and must not change.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -10,83 +10,86 @@ use super::words;
 use crate::cli::table::{Cell, Table, Tone};
 use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed};
 
-/// A limit or lock in a few words.
+/// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct LimitRow {
     /// `limit` or `lock`.
     pub(in crate::cli) kind: &'static str,
-    /// Its namespace.
+    /// Namespace of the limit or lock.
     pub(in crate::cli) namespace: String,
-    /// Its key, as annotations name it.
+    /// Key, as used in annotations.
     pub(in crate::cli) key: String,
-    /// Its name.
+    /// Name of the object.
     pub(in crate::cli) name: String,
-    /// Slots there are; with `perWorker` for each worker. Not for a lock.
+    /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
-    /// It is a family: each worker has a limit of its own.
+    /// Whether this is a family, which has a separate limit for each worker.
     pub(in crate::cli) per_worker: bool,
-    /// Slots of a limit that are held, or holders of a lock; holders that do not fit are counted. Of a rate limit also the
-    /// slots that were used and have not come back.
+    /// Number of slots held, or number of holders of a lock, including adopted holders. For a rate
+    /// limit, includes used slots that have not been refilled yet.
     pub(in crate::cli) in_use: u64,
-    /// Slots that are used outside Sluice, as last reported.
+    /// Slots used outside Sluice, as last reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) outside: Option<u64>,
-    /// Requests that wait; up to five seconds old.
+    /// Number of waiting requests. May be up to five seconds old.
     pub(in crate::cli) waiting: i64,
-    /// `Active`, `Paused` or `Disabled`; absent when the spec is invalid.
+    /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<&'static str>,
-    /// Status of the condition `Ready`; absent when no controller has written it.
+    /// Status of the `Ready` condition. Absent if no controller has set it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) ready: Option<bool>,
-    /// Reason of that condition.
+    /// Reason of the `Ready` condition.
     pub(in crate::cli) reason: String,
-    /// Message of that condition, or what is wrong with the object.
+    /// Message of the `Ready` condition, or a description of the problem if there is no such
+    /// condition.
     pub(in crate::cli) message: String,
 }
 
-/// One who holds something.
+/// A holder of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct HolderRow {
     /// `Pod`, `SlotClaim` or `Job`.
     pub(in crate::cli) kind: &'static str,
-    /// Its namespace.
+    /// Namespace of the holder.
     pub(in crate::cli) namespace: String,
-    /// Its name.
+    /// Name of the holder.
     pub(in crate::cli) name: String,
-    /// Its uid.
+    /// UID of the holder.
     pub(in crate::cli) uid: String,
-    /// Slots that it holds or asks for. Not of a lock.
+    /// Number of slots held. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u32>,
-    /// `exclusive` or `shared`. Only of a lock.
+    /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<String>,
-    /// Since when.
+    /// Time of the grant.
     pub(in crate::cli) since: String,
-    /// Its fencing token; 0 if it never got one.
+    /// Fencing token, or 0 if none was issued.
     pub(in crate::cli) token: u64,
-    /// Attempt of the request that was granted.
+    /// Attempt number of the request that was granted.
     pub(in crate::cli) attempt: String,
-    /// It was found running and does not fit. Nothing is granted until it does.
+    /// Whether the holder was found running and exceeds the capacity. Nothing is granted until it
+    /// fits.
     pub(in crate::cli) adopted: bool,
-    /// Phase of the pod, `Terminating`, `Gated` (its grant is under way); phase of the claim, `Releasing` (its holder
-    /// has released it), `Reusable` (its program uses it for one acquisition after the other); status of the Job; `Gone`.
-    /// Absent when it may not be read.
+    /// For a pod: its phase, `Terminating` or `Gated` (the grant is in progress). For a claim: its
+    /// phase, `Releasing` (released by its holder) or `Reusable` (pooled by its client for
+    /// successive acquisitions). For a Job: its status. `Gone` if the object no longer exists.
+    /// Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) phase: Option<String>,
-    /// The holder's own description (`spec.holder` of a claim). Not of a pod.
+    /// Holder description (`spec.holder`). Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) holder: Option<String>,
-    /// What the pod belongs to, such as `Job render`. Absent where that may not be read.
+    /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
 }
 
-/// The row of a limit or lock.
+/// Builds the row of a limit or lock.
 pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
     let spec = limit.spec.read();
     let status = limit.status.read();
@@ -94,7 +97,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
     let broken = match (&limit.spec, &limit.status) {
         (Parsed::Broken(why), _) => format!("spec: {why}"),
         (_, Parsed::Broken(why)) => format!("status: {why}"),
-        _ => "no controller has looked at it yet".to_owned(),
+        _ => "no controller has reconciled it yet".to_owned(),
     };
     LimitRow {
         kind: limit.key.kind.word(),
@@ -115,7 +118,7 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
     }
 }
 
-/// Slots of a limit that are held, or holders of a lock.
+/// Returns the number of slots held, or the number of holders of a lock.
 pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
     let status = limit.status.read();
     match limit.key.kind {
@@ -126,7 +129,7 @@ pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
     }
 }
 
-/// The same, with the slots of a rate limit that were used and have not come back.
+/// Like [`held`], but includes the used slots of a rate limit that have not been refilled yet.
 pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
     let decays = limit.spec.read().is_some_and(|spec| spec.decay.is_some());
     let level = limit.status.read().and_then(|status| status.level);
@@ -134,7 +137,7 @@ pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
     held(limit).saturating_add(level)
 }
 
-/// Limits and locks in a table; the namespace is shown where there may be several.
+/// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
 pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
     let mut table = Table::new("NAMESPACE KEY SLOTS IN-USE WAITING MODE READY REASON");
     for row in rows {
@@ -154,7 +157,8 @@ pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String
 }
 
 impl LimitRow {
-    /// The row as people see it while these controllers are at work. If none is, the state that one has written is old.
+    /// Applies the controllers' health to the row. Without an active controller, the stored `Ready`
+    /// condition is stale and is replaced.
     pub(in crate::cli) fn under(mut self, pulse: &Pulse) -> Self {
         let reason = match pulse {
             Pulse::Leads(..) | Pulse::Unknown => return self,
@@ -165,12 +169,12 @@ impl LimitRow {
         self
     }
 
-    /// The key as commands take it.
+    /// Returns the key in command-line form.
     pub(in crate::cli) fn short(&self) -> String {
         words::short(self.kind, &self.key)
     }
 
-    /// `3` for a limit, `3/worker` for a family, `-` for a lock.
+    /// Returns `3` for a limit, `3/worker` for a family, and `-` for a lock.
     pub(in crate::cli) fn slots_text(&self) -> String {
         match self.slots {
             Some(slots) if self.per_worker => format!("{slots}/worker"),
@@ -179,7 +183,7 @@ impl LimitRow {
         }
     }
 
-    /// `27`, or `27+18` if 18 more are used outside Sluice.
+    /// Returns `27`, or `27+18` if another 18 slots are used outside Sluice.
     pub(in crate::cli) fn in_use_text(&self) -> String {
         match self.outside {
             Some(outside) if outside > 0 => format!("{}+{outside}", self.in_use),
@@ -187,13 +191,13 @@ impl LimitRow {
         }
     }
 
-    /// Whether nothing is free: every slot is held, or used outside Sluice.
+    /// Returns whether every slot is either held or used outside Sluice.
     fn is_full(&self, slots: u64) -> bool {
         let used = self.in_use.saturating_add(self.outside.unwrap_or(0));
         used >= slots && used > 0
     }
 
-    /// How to highlight the number of slots in use: a limit may be full, or have more holders than slots.
+    /// Returns the tone of the usage cell, which highlights full and overcommitted limits.
     pub(in crate::cli) fn load(&self) -> Tone {
         match self.slots {
             _ if self.per_worker => Tone::Plain,
@@ -203,18 +207,19 @@ impl LimitRow {
         }
     }
 
-    /// What people should know besides the numbers, and how to highlight it. Empty if all is well.
+    /// Returns a short description of any unusual state, and its tone. The description is empty if
+    /// there is none.
     pub(in crate::cli) fn state(&self) -> (String, Tone) {
         let more = self.slots.and_then(|slots| self.in_use.checked_sub(slots));
         match (self.mode, self.ready) {
             (Some("Paused"), _) => ("Paused".to_owned(), Tone::Notable),
-            (Some("Disabled"), _) => ("Disabled: pods start at once".to_owned(), Tone::Faint),
+            (Some("Disabled"), _) => ("Disabled: pods start immediately".to_owned(), Tone::Faint),
             (_, None) if !self.reason.is_empty() => (self.reason.clone(), Tone::Notable),
-            (_, None) => ("No controller has seen it".to_owned(), Tone::Notable),
+            (_, None) => ("Not reconciled yet".to_owned(), Tone::Notable),
             (_, Some(false)) => (self.reason.clone(), Tone::Bad),
             _ if self.per_worker => (String::new(), Tone::Plain),
             _ => match more {
-                Some(more) if more > 0 => (format!("{more} too many"), Tone::Notable),
+                Some(more) if more > 0 => (format!("{more} over capacity"), Tone::Notable),
                 _ if self.slots.is_some_and(|slots| self.is_full(slots)) => {
                     ("Full".to_owned(), Tone::Plain)
                 }
@@ -240,7 +245,7 @@ fn ready_cell(ready: Option<bool>) -> Cell {
     }
 }
 
-/// All leases of a limit or lock. The flag says whether a lease is in the list `adopted` of the status.
+/// Returns all leases of a limit or lock. The flag is true for leases in `status.adopted`.
 pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
     let status = limit.status.read();
     let leases = status.into_iter().flat_map(|it| &it.leases);
@@ -249,14 +254,14 @@ pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lea
     leases.chain(adopted.map(|lease| (lease, true)))
 }
 
-/// The same, the oldest first.
+/// Like [`entries`], but sorted oldest first.
 pub(in crate::cli) fn leases(limit: &LimitObject) -> Vec<(&Lease, bool)> {
     let mut all: Vec<_> = entries(limit).collect();
     all.sort_by_key(|(lease, _)| (lease.granted_at, lease.token));
     all
 }
 
-/// A row for each holder of a limit or lock, the oldest first.
+/// Builds one row per holder of a limit or lock, oldest first.
 pub(in crate::cli) fn holders(limit: &LimitObject, facts: &Facts) -> Vec<HolderRow> {
     let row = |(lease, adopted): (&Lease, bool)| {
         let (slots, mode) = words::parts(lease.amount);
@@ -281,7 +286,7 @@ pub(in crate::cli) fn holders(limit: &LimitObject, facts: &Facts) -> Vec<HolderR
     leases(limit).into_iter().map(row).collect()
 }
 
-/// Holders in a table.
+/// Renders a table of holders.
 pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now: Micros) -> String {
     let amount = match limit.key.kind {
         LimitKind::Limit => "SLOTS",
@@ -314,10 +319,10 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
     table.render()
 }
 
-/// Why a limit grants nothing even if slots are free: it is in quarantine or paused. `None` if it is neither.
+/// Returns `quarantined` or `paused` if the limit grants nothing even when slots are free.
 pub(in crate::cli) fn stands_still(limit: &LimitObject) -> Option<&'static str> {
     match limit.spec.read().map(|spec| spec.mode) {
-        _ if limit.set_aside.is_some() => Some("in quarantine"),
+        _ if limit.set_aside.is_some() => Some("quarantined"),
         Some(Mode::Paused) => Some("paused"),
         Some(Mode::Disabled | Mode::Active) | None => None,
     }

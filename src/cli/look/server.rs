@@ -1,8 +1,10 @@
-//! Which API server, and which namespace: the rules of kubectl.
+//! Selects the API server and namespace, following kubectl's rules.
 //!
-//! The kubeconfig is `--kubeconfig`, else the files of `KUBECONFIG`, else `~/.kube/config`, else what a pod is given;
-//! the context is `--context`, else the current one; the namespace is `--namespace`, else the context's, else
-//! `default`. Tested on a real control plane (`tests/it/cli`).
+//! In order of precedence:
+//!
+//! - kubeconfig: `--kubeconfig`, `KUBECONFIG`, `~/.kube/config`, the in-cluster configuration
+//! - context: `--context`, the current context
+//! - namespace: `--namespace`, the context's namespace, `default`
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -17,46 +19,47 @@ use crate::cli::error::CliError;
 use crate::client::{self, ServerClock};
 use crate::controller::lists::Listed;
 
-/// Longest time that a command waits until an answer begins. A healthy server answers within a second, and a silent
-/// server must not block a script.
+/// The timeout for the start of a response. A healthy server responds within a second, and an
+/// unresponsive one must not hang a script.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
-/// Longest pause within an answer, and longest time for a connection.
+/// The connect timeout, and the idle timeout within a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Which API server to talk to.
+/// Options that select the API server.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Server")]
 pub(in crate::cli) struct Connection {
-    /// Path of the kubeconfig; by default KUBECONFIG, else ~/.kube/config.
+    /// Path to the kubeconfig file. Defaults to KUBECONFIG, or else ~/.kube/config.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig; by default the current one.
+    /// Name of the kubeconfig context. Defaults to the current context.
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
-    /// What these give: a kubeconfig may be a pipe, which can be read once.
+    /// The loaded configuration. Cached because the kubeconfig may be a pipe, which can be read
+    /// only once.
     #[arg(skip)]
     config: OnceLock<Config>,
 }
 
-/// Which API server to talk to, and in which namespace.
+/// Options that select the API server and the namespace.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Server")]
 pub(in crate::cli) struct Scope {
     #[command(flatten)]
     connection: Connection,
-    /// Namespace; by default that of the context.
+    /// Namespace. Defaults to the namespace of the context.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<Namespace>,
 }
 
-/// A connection, and the current namespace.
+/// An open connection and the current namespace.
 pub(in crate::cli) struct Server {
     pub(in crate::cli) client: Client,
     pub(in crate::cli) clock: ServerClock,
     pub(in crate::cli) namespace: String,
 }
 
-/// The objects of a kind in a namespace, or in all.
+/// Returns the API handle for a kind, in a namespace or cluster-wide.
 pub(in crate::cli) fn api<K: Listed>(
     client: &Client,
     resource: &ApiResource,
@@ -71,7 +74,7 @@ pub(in crate::cli) fn api<K: Listed>(
 impl Connection {
     pub(in crate::cli) async fn open(&self) -> Result<(Client, ServerClock), CliError> {
         let mut config = self.config().await?;
-        // This is longer than the time for an answer, whose error message says more.
+        // Longer than the response timeout, so that its more helpful error is reported first.
         config.connect_timeout = Some(READ_TIMEOUT);
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
@@ -92,7 +95,8 @@ impl Connection {
 }
 
 impl Scope {
-    /// The configuration and the current namespace, for a caller that makes its own connections.
+    /// Returns the configuration and the current namespace, for callers that open their own
+    /// connections.
     pub(in crate::cli) async fn config(&self) -> Result<(Config, String), CliError> {
         let config = self.connection.config().await?;
         let namespace = self.at_hand(&config.default_namespace).to_owned();
@@ -109,12 +113,13 @@ impl Scope {
         })
     }
 
-    /// The namespace that was named on the command line.
+    /// Returns the namespace given on the command line, if any.
     pub(in crate::cli) fn named(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
 
-    /// The current namespace. If the context has an empty namespace, that means `default`, and never all namespaces.
+    /// Returns the effective namespace. An empty context namespace means `default`, never all
+    /// namespaces.
     fn at_hand<'a>(&'a self, of_context: &'a str) -> &'a str {
         match (&self.namespace, of_context) {
             (Some(namespace), _) => namespace,

@@ -1,9 +1,9 @@
-//! Everything that decides which request is next, read once, in a ledger that grants nothing.
+//! A one-time read of everything that determines grant order, loaded into a dry-run ledger.
 //!
-//! The order of a queue and the causes of waiting come from the ledger, the same code that the controller runs. The
-//! ledger is filled with the objects on the server and told that it leads. The actions that it then wants are thrown
-//! away. A request that it would grant immediately is shown as being granted. Pods and claims are read only where they
-//! can matter: in the namespaces asked about, and in all others if a limit serves other namespaces.
+//! Queue order and wait reasons come from the same ledger code that the controller runs. The ledger
+//! is fed the objects and made leader, and its effects are discarded. A request that it would grant
+//! immediately is reported as being granted. Pods and claims are read only where they can matter:
+//! in the queried namespaces, or cluster-wide if any limit serves other namespaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,38 +27,38 @@ use crate::ledger::{
 /// Labels by namespace.
 pub(in crate::cli) type Labels = Vec<(Name, BTreeMap<Name, Name>)>;
 
-/// The state of the cluster at one moment.
+/// The cluster state at one point in time.
 pub(in crate::cli) struct Snapshot {
     pub(in crate::cli) ledger: Ledger,
     pub(in crate::cli) limits: BTreeMap<LimitKey, LimitObject>,
-    /// When the state was read, by the server's clock.
+    /// The time of the read, on the server's clock.
     pub(in crate::cli) now: Micros,
-    /// Whether controllers are at work.
+    /// The health of the controllers.
     pub(in crate::cli) controllers: Controllers,
-    /// What the caller may not read.
+    /// The gaps in this snapshot that are due to missing permissions.
     pub(in crate::cli) rights: Rights,
     /// The pods, claims and Jobs that were read.
     pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestRead>>,
-    /// The latest event about each request.
+    /// The latest event of each request, where loaded.
     pub(in crate::cli) heard: BTreeMap<Uid, events::Word>,
 }
 
-/// What the caller may not read, and so what may be missing.
+/// The parts of the cluster state that the user does not have permission to read.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Rights {
-    /// Messages for the user that say what may be missing.
+    /// Warnings that describe the missing data.
     pub(in crate::cli) notes: Vec<String>,
     /// The namespaces whose limits and locks were read. `None` means all.
     pub(in crate::cli) only: Option<BTreeSet<String>>,
-    /// Which waiting requests may be missing.
+    /// The waiting requests that may be missing.
     pub(in crate::cli) unseen: Unseen,
-    /// The caller may not read the labels of a namespace asked about, so it is unknown whether a limit selects that
-    /// namespace.
+    /// Whether the labels of a queried namespace are unreadable, so that namespace selectors cannot
+    /// be evaluated for it.
     pub(in crate::cli) lacks_labels: bool,
 }
 
 impl Rights {
-    /// Notes that these requests may be missing, and why.
+    /// Records that some requests may be missing, with a note for the user.
     pub(in crate::cli) fn lack(&mut self, unseen: Unseen, why: String) {
         self.unseen = self.unseen.max(unseen);
         self.notes.push(why);
@@ -66,7 +66,8 @@ impl Rights {
 }
 
 impl Snapshot {
-    /// Reads everything that can matter to these namespaces. `besides` are pods and claims that were read before.
+    /// Reads everything relevant to `namespaces`. `extra` holds requests that the caller has
+    /// already read.
     pub(in crate::cli) async fn read(
         server: &Server,
         namespaces: &BTreeSet<String>,
@@ -92,7 +93,7 @@ impl Snapshot {
         let is_unsure = |it: &RequestRead| it.asks_above && !it.view.is_gate_open();
         if requests.iter().any(is_unsure) {
             rights.notes.push(
-                "some requests ask for a higher priority than their PriorityClass gives (a claim: 0). The order shown ignores that, unless you pass the controller's --max-priority"
+                "some requests set a higher priority than their PriorityClass (or than 0, for a claim); the order shown ignores this unless you pass the controller's --max-priority"
                     .to_owned(),
             );
         }
@@ -107,7 +108,7 @@ impl Snapshot {
         })
     }
 
-    /// Reads the latest event of a controller about each of these pods. Each pod needs a request to the server.
+    /// Loads the latest controller event of each pod. Each pod costs one API request.
     pub(in crate::cli) async fn hear(
         &mut self,
         server: &Server,
@@ -117,7 +118,7 @@ impl Snapshot {
         self.heard.extend(said);
     }
 
-    /// Fills a ledger with these objects, and throws away the actions that it wants.
+    /// Feeds the objects into a new ledger and discards its effects.
     pub(in crate::cli) fn of(
         found: Vec<LimitObject>,
         requests: Vec<RequestView>,
@@ -169,14 +170,15 @@ impl Snapshot {
         }
     }
 
-    /// What a controller has last said about a request, in an event or in the request's status.
+    /// Returns the last status that a controller reported for a request, in an event or in the
+    /// request's status.
     pub(in crate::cli) fn said(&self, uid: &Uid) -> Option<&events::Word> {
         let in_status = || self.requests.get(uid)?.said.as_ref();
         self.heard.get(uid).or_else(in_status)
     }
 
-    /// What a controller has said about this missing limit or lock, if the caller may not read those of all namespaces. The
-    /// controller knows whether one of another namespace is meant.
+    /// Returns the controller's message about a missing limit or lock, if the user cannot read
+    /// limits cluster-wide. The controller may know of a match in another namespace.
     pub(in crate::cli) fn said_of_missing(&self, uid: &Uid, missing: &LimitKey) -> Option<&str> {
         self.rights.only.as_ref()?;
         let (reason, message) = self.said(uid)?;
@@ -184,7 +186,7 @@ impl Snapshot {
         is_it.then_some(message.as_str())
     }
 
-    /// Whether the limits and locks in the namespace of this limit were read.
+    /// Returns whether the limits and locks in the namespace of `limit` were read.
     pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
         let only = self.rights.only.as_ref();
         only.is_none_or(|only| only.contains(limit.namespace.as_str()))
@@ -196,7 +198,7 @@ fn serves_others(limit: &LimitObject) -> bool {
     spec.is_some_and(|spec| spec.admits != Admits::Same)
 }
 
-/// Reads all limits and locks, or only those of these namespaces if the caller may not read more.
+/// Reads all limits and locks, falling back to `namespaces` if a cluster-wide list is forbidden.
 async fn read_limits(
     server: &Server,
     namespaces: &BTreeSet<String>,
@@ -213,9 +215,9 @@ async fn read_limits(
                 found.extend(more);
                 only.insert(namespace.clone());
             }
-            // The reason why a request for one of these limits waits is then unknown.
+            // Requests for these limits are then reported without a known cause.
             Err(error) if error.is_forbidden() => rights.notes.push(format!(
-                "limits and locks of namespace {namespace} may not be read"
+                "you do not have permission to read limits and locks in namespace {namespace}"
             )),
             Err(error) => return Err(error),
         }
@@ -224,7 +226,7 @@ async fn read_limits(
     Ok(found)
 }
 
-/// The labels of all namespaces.
+/// Reads the labels of all namespaces.
 pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> {
     let resource = ApiResource::erase::<Namespace>(&());
     let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
@@ -236,7 +238,8 @@ pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> 
     Ok(labels.collect())
 }
 
-/// Reads the labels of all namespaces. If the caller may not, reads those of the namespaces asked about, where allowed.
+/// Reads the labels of all namespaces, falling back to the readable ones among `namespaces` if the
+/// list is forbidden.
 async fn read_labels(
     server: &Server,
     namespaces: &BTreeSet<String>,
@@ -249,7 +252,7 @@ async fn read_labels(
     let api: Api<Namespace> = Api::all(server.client.clone());
     let mut found = Labels::new();
     for name in namespaces {
-        // A role in a namespace is enough to read its labels.
+        // A Role in a namespace is enough to read that namespace's labels.
         if let Ok(Some(namespace)) = api.get_opt(name).await {
             let labels = label_map(namespace.metadata.labels);
             found.push((name.as_str().into(), labels));
@@ -257,7 +260,7 @@ async fn read_labels(
     }
     rights.lacks_labels = found.len() < namespaces.len();
     rights.notes.push(
-        "you may not read the labels of all namespaces: requests of others may be missing where a limit selects namespaces by their labels"
+        "you do not have permission to read the labels of all namespaces, so requests from other namespaces may be missing for limits with a namespace selector"
             .to_owned(),
     );
     Ok(found)

@@ -1,35 +1,34 @@
-//! KEY on the command line: a key as in annotations, with the kind in front if it names a lock.
+//! Parses the KEY argument: a key as in annotations, with an optional kind prefix.
 //!
-//! | written | means |
+//! | argument | meaning |
 //! |---|---|
-//! | `build`, `build:worker-1` | a limit of the current namespace |
-//! | `build--worker-1` | the same limit, by the name of its object, as `kubectl get` shows it |
-//! | `licences/matlab` | a limit of another namespace |
-//! | `lock/production`, `climit/build` | a kind and a key, as for kubectl and `sluice quarantine` |
+//! | `build`, `build:worker-1` | a limit in the current namespace |
+//! | `build--worker-1` | the same limit by its object name, as printed by `kubectl get` |
+//! | `licences/matlab` | a limit in another namespace |
+//! | `lock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
 //! | `lock/licences/matlab` | a kind, a namespace and a key |
 //!
-//! If the first word is the name of a kind, it means the kind. For a namespace called `lock`, use `--namespace`. Tested
-//! below.
+//! A first segment that names a kind is always parsed as the kind. For a namespace called `lock`,
+//! use `--namespace`.
 
 use super::{Scope, Server, kind};
 use crate::api::key::{Key, QualifiedKey};
 use crate::cli::error::CliError;
 use crate::ledger::{LimitKey, LimitKind};
 
-/// A limit or lock as the arguments of a command.
+/// Arguments that identify a limit or lock.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Named {
-    /// Limit or lock: matlab, build:worker-1, licences/ansys, lock/production.
+    /// Limit or lock, such as matlab, build:worker-1, licences/ansys or lock/production.
     #[arg(value_name = "KEY")]
     key: String,
-    /// KEY names a lock, as if it began with lock/.
+    /// Treat KEY as a lock, as if it were prefixed with lock/.
     #[arg(long)]
     lock: bool,
 }
 
 impl Named {
-    /// Connects, and returns the limit or lock that KEY names. An invalid key is reported before the connection is
-    /// made.
+    /// Connects and resolves KEY. An invalid key is reported before connecting.
     pub(in crate::cli) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
         self.target("")?;
         let server = scope.open().await?;
@@ -37,13 +36,13 @@ impl Named {
         Ok((server, target))
     }
 
-    /// The limit or lock that KEY names. This namespace applies if KEY has none.
+    /// Resolves KEY, using `namespace` if KEY has none.
     pub(in crate::cli) fn target(&self, namespace: &str) -> Result<LimitKey, CliError> {
         parse(&self.key, self.lock, namespace)
     }
 }
 
-/// The limit or lock that a text names. It may not exist.
+/// Parses a KEY argument. Does not check that the limit or lock exists.
 pub(in crate::cli) fn parse(
     text: &str,
     is_lock: bool,
@@ -51,14 +50,16 @@ pub(in crate::cli) fn parse(
 ) -> Result<LimitKey, CliError> {
     let bad = |why: &dyn std::fmt::Display| {
         CliError::Usage(format!(
-            "{text} does not name a limit or lock: {why}. Write a key as in matlab, build:worker-1, licences/ansys, or lock/production for a lock"
+            "invalid limit or lock {text}: {why}. Specify a key such as matlab, build:worker-1, licences/ansys, or lock/production for a lock"
         ))
     };
     let kind_first = text
         .split_once('/')
         .and_then(|(kind, rest)| Some((kind::spelled(kind)?, rest)));
     let (kind, rest) = match kind_first {
-        Some((LimitKind::Limit, _)) if is_lock => return Err(bad(&"--lock contradicts it")),
+        Some((LimitKind::Limit, _)) if is_lock => {
+            return Err(bad(&"--lock conflicts with the kind prefix"));
+        }
         Some(said) => said,
         None if is_lock => (LimitKind::Lock, text),
         None => (LimitKind::Limit, text),
@@ -74,17 +75,18 @@ pub(in crate::cli) fn parse(
     Ok(of(kind, namespace, &key))
 }
 
-/// The limit or lock that serves a key.
+/// Returns the limit or lock that serves `key`.
 pub(in crate::cli) fn of(kind: LimitKind, namespace: &str, key: &Key) -> LimitKey {
     LimitKey::new(kind, namespace.into(), key.object_name().into())
 }
 
-/// The arguments that name a limit or lock from any current namespace: `matlab -n team`.
+/// Formats arguments that identify a limit or lock regardless of the current namespace:
+/// `matlab -n team`.
 pub(in crate::cli) fn anywhere(target: &LimitKey) -> String {
     format!("{} -n {}", target.short(), target.namespace)
 }
 
-/// Reads a key, or the name of an object that serves a key.
+/// Parses a key, or the name of the object that serves a key.
 fn qualified(text: &str) -> Result<QualifiedKey, crate::api::BadKey> {
     QualifiedKey::parse(text).or_else(|error| {
         let (namespace, name) = match text.split_once('/') {
@@ -135,7 +137,7 @@ mod tests {
             ("", false, "a segment of the key is empty"),
             ("a/b/c", false, "'/' is not allowed"),
             ("lock/schema:shared", false, "these are modes"),
-            ("climit/gpu", true, "--lock contradicts"),
+            ("climit/gpu", true, "--lock conflicts"),
         ] {
             let error = parse(text, is_lock, "team").unwrap_err().to_string();
             assert!(

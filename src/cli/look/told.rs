@@ -1,6 +1,8 @@
-//! The answer that every command gives about a waiting request. It is the core's answer, computed from the objects that
-//! could be read. If they are not enough, it is the controller's own message, or says that the cause cannot be known.
-//! Pure; tested by `why_tests.rs`.
+//! The status of a waiting request, as reported by every command.
+//!
+//! The core computes the status from the objects that could be read. If those are not sufficient,
+//! the controller's last message is used, or the cause is reported as unknown. Tested in
+//! `explain/tests.rs`.
 
 use super::controllers::{Pulse, UNSERVED, is_idle, no_leader, no_service};
 use super::snapshot::Snapshot;
@@ -11,10 +13,12 @@ use crate::ledger::{
     unread,
 };
 
-/// A controller counts new waiting requests in the status of a limit or lock within this time.
+/// The time within which a healthy controller counts a new request in the status of a limit or
+/// lock.
 const COUNTED_WITHIN: Span = Span::seconds(10);
 
-/// The answer about a request. `None` if the ledger does not know the request, because it has just come or gone.
+/// Returns the status of a request, or `None` if the ledger does not know it because it was just
+/// created or deleted.
 pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
     let (namespace, pulse) = pulse(snapshot, uid);
     let told = seen(snapshot, uid, &pulse)?;
@@ -22,20 +26,20 @@ pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
     Some(match pulse {
         _ if told.state == "Held" => told,
         Pulse::Unserved => word(&told, UNSERVED, &no_service(&namespace)),
-        // A user can do something about such a request meanwhile.
+        // The user can fix such a request without waiting for a controller.
         Pulse::Silent(_) if told.needs_attention && told.reason != "NoController" => told,
         Pulse::Silent(since) => word(&told, "NoController", &no_leader(since)),
         Pulse::Leads(..) | Pulse::Unknown if is_granted() => match recorded(snapshot, uid) {
             Some(since) => Told {
                 message: format!(
-                    "its slots have been recorded since {}, but its gate is not open yet: usually a policy or webhook of the cluster refuses updates of it, and the log of the controller names that",
+                    "its slots were recorded at {}, but its gate is still closed; usually an admission policy or webhook is denying updates to it. Check the controller log for details",
                     words::moment(since)
                 ),
                 ..told
             },
             None if pulse == Pulse::Unknown && told.state == "Granting" => Told {
                 message: format!(
-                    "{}, if a controller runs, which you may not see",
+                    "{}, provided that a controller is running (you do not have permission to check)",
                     told.message
                 ),
                 ..told
@@ -46,8 +50,10 @@ pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
     })
 }
 
-/// Whether a controller is at work for a request. It has to serve the request's namespace, and those of the limits and
-/// locks that it names. If one of them is not served, its name is returned too.
+/// Returns the controller health for a request, and the namespace that it applies to.
+///
+/// A controller must serve the request's namespace and the namespaces of all its limits and locks,
+/// so the first unhealthy one wins.
 fn pulse(snapshot: &Snapshot, uid: &Uid) -> (String, Pulse) {
     let own = snapshot.requests.get(uid);
     let own = own.map(|it| it.view.namespace.clone());
@@ -64,8 +70,8 @@ fn pulse(snapshot: &Snapshot, uid: &Uid) -> (String, Pulse) {
     }
 }
 
-/// Since when a limit has had a lease for a request whose gate is still closed, if that is longer than a controller
-/// needs.
+/// Returns the grant time of a request that has a lease but is still gated, if opening the gate is
+/// overdue.
 fn recorded(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
     let names = snapshot.ledger.names(uid);
     let limits = names.iter().filter_map(|it| snapshot.limits.get(it));
@@ -74,12 +80,12 @@ fn recorded(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
     (snapshot.now.since(since) >= COUNTED_WITHIN).then_some(since)
 }
 
-/// The answer from limits, requests and events.
+/// Derives the status from limits, requests and events.
 fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
     let told = snapshot.ledger.told(uid, knows_all)?;
     let said = snapshot.said(uid).filter(|it| !it.0.is_empty());
-    // The request is invalid, is being deleted, or has other gates. No limit matters then.
+    // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if told.state == "Waiting" && told.limit.is_none() && told.reason != "Pending" {
         return Some(told);
     }
@@ -93,7 +99,8 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
             None => word(&told, "LimitNotReadable", &unread(&hidden.to_string())),
         });
     }
-    // No limit counts a request that the API server keeps from its slots, so this goes before the next check.
+    // No limit counts a request whose updates the API server rejects, so this must precede the
+    // check for an unresponsive controller.
     if let Some((reason, message)) = said
         && is_met_by_controllers(reason)
     {
@@ -112,10 +119,10 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
     if is_unanswered(snapshot, uid, &told) {
         let message = match pulse {
             Pulse::Leads(..) => {
-                "a controller leads, but it has not counted this request; its log says why"
+                "a leader is elected, but has not counted this request; check the controller log"
             }
             Pulse::Unknown | Pulse::Silent(_) | Pulse::Unserved => {
-                "no controller is responding, so nothing is granted; `sluice check` says what is wrong"
+                "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
             }
         };
         return Some(word(&told, "NoController", message));
@@ -123,7 +130,7 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
     Some(told)
 }
 
-/// A limit or lock that a request names, and that may not be read.
+/// Returns one of the request's limits or locks that the user cannot read, if any.
 pub(in crate::cli) fn hidden(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
     let names = snapshot.ledger.names(uid);
     names.into_iter().find(|limit| !snapshot.has_read(limit))
@@ -140,9 +147,11 @@ fn word(told: &Told, reason: &str, message: &str) -> Told {
     }
 }
 
-/// Whether no controller responds. Then the request has waited longer than [`COUNTED_WITHIN`], but the status of its
-/// limit or lock counts no waiting request and has no lease for it. If no single limit blocks the request, this must be
-/// so for all limits that it names.
+/// Returns whether the controller appears unresponsive.
+///
+/// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
+/// blocking limit or lock has neither a waiting count nor a lease for it. If no single limit blocks
+/// the request, this must hold for all of its limits.
 fn is_unanswered(snapshot: &Snapshot, uid: &Uid, told: &Told) -> bool {
     let counts = |limit: &LimitObject| {
         let status = limit.status.read();
@@ -162,7 +171,8 @@ fn is_unanswered(snapshot: &Snapshot, uid: &Uid, told: &Told) -> bool {
 }
 
 impl Snapshot {
-    /// Whether requests that wait for this limit may be missing, because the caller may not read them.
+    /// Returns whether the queue of `limit` may be incomplete because the user cannot read all
+    /// requests.
     pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
         let spec = self.limits.get(limit).and_then(|it| it.spec.read());
         match self.rights.unseen {

@@ -1,7 +1,8 @@
-//! Finds pods that hold slots without doing their work, above all those that wait for proof of termination.
+//! Finds pods that hold slots without doing their work, especially those waiting for proof of
+//! termination.
 //!
-//! Pods and nodes are read with the caller's credentials, and a pod that cannot be read is not reported. The number of
-//! requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
+//! Pods and nodes are read with the user's credentials, and a pod that cannot be read is not
+//! reported. The number of API requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,17 +23,18 @@ use crate::ledger::{
     End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Uid,
 };
 
-/// Maximum number of pods that are looked up by namespace and name. With more holders, pods are listed first.
+/// The maximum number of pods to look up individually. With more holders, pods are listed first.
 const LOOKUPS_MAX: usize = 1_000;
-/// Maximum number of claims that are read to find their `podRef`.
+/// The maximum number of claims to read for their `podRef`.
 const CLAIMS_MAX: usize = 64;
-/// Maximum number of nodes that are read. For the others, the conditions of the pod decide.
+/// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
+/// conditions.
 const NODES_MAX: usize = 32;
-/// Maximum number of limits that are read a second time.
+/// The maximum number of limits to read a second time.
 const REREADS_MAX: usize = 16;
-/// Time that a controller has to remove the lease of a pod that was deleted normally.
+/// The time within which a controller removes the lease of a pod that was deleted normally.
 const RELEASED_WITHIN: Duration = Duration::from_secs(1);
-/// Maximum number of holders that one command describes.
+/// The maximum number of holders that one command describes.
 pub(in crate::cli) const DESCRIBED_MAX: usize = 5;
 
 /// A holder with a problem.
@@ -214,7 +216,8 @@ async fn read_nodes(client: &Client, facts: &Facts) -> BTreeMap<Name, bool> {
     nodes.into_iter().flatten().collect()
 }
 
-/// Removes pods that were deleted normally after their limit was read. They look like holders that are gone without proof.
+/// Removes pods that were deleted normally after their limit was read, which would otherwise look
+/// like holders that vanished without proof.
 async fn remove_released(client: &Client, facts: &Facts, unhealthy: &mut Vec<Unhealthy>) {
     let is_gone = |it: &Unhealthy| matches!(facts.get(&it.lease.uid), Some(None));
     let keys: BTreeSet<LimitKey> = unhealthy

@@ -1,4 +1,4 @@
-//! Reads the waiting requests that the caller may read, and notes what is missing.
+//! Reads the waiting requests that are visible to the user, and records which ones may be missing.
 
 use std::collections::BTreeSet;
 
@@ -8,39 +8,43 @@ use super::{Server, claims, jobs, pods};
 use crate::cli::error::CliError;
 use crate::ledger::HolderKind;
 
-/// Which waiting requests may be missing, because the caller may not read them.
+/// The waiting requests that may be missing because the user cannot read them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(in crate::cli) enum Unseen {
     #[default]
     Nothing,
-    /// Requests of other namespaces, for limits that serve those namespaces.
+    /// Requests in other namespaces, for limits that serve those namespaces.
     Others,
-    /// Also requests of the namespaces asked about.
+    /// Requests in any namespace, including the queried ones.
     All,
 }
 
-/// Reads waiting requests.
+/// A reader for waiting requests.
 pub(super) struct Reader<'a> {
     pub(super) server: &'a Server,
-    /// The namespaces that are asked about.
+    /// The queried namespaces.
     pub(super) namespaces: &'a BTreeSet<String>,
-    /// Whether the requests of all other namespaces matter too.
+    /// Whether requests in all other namespaces are relevant too.
     pub(super) wide: bool,
     /// The controller's `--max-priority`.
     pub(super) priority_max: Option<i32>,
 }
 
 impl Reader<'_> {
-    /// All waiting pods, claims and Jobs. Only pods are required: if the others cannot be read, a note says so.
+    /// Reads all waiting pods, claims and Jobs. A failure to read claims or Jobs only adds a note.
     pub(super) async fn all(&self, rights: &mut Rights) -> Result<Vec<RequestRead>, CliError> {
         let mut found = self.read(HolderKind::Pod, "pods", rights).await?;
         for (kind, plural, why_none) in [
             (
                 HolderKind::Claim,
                 "claims",
-                "the CRD of slotclaims is not installed",
+                "the slotclaims CRD is not installed",
             ),
-            (HolderKind::Job, "Jobs", "this server does not know Jobs"),
+            (
+                HolderKind::Job,
+                "Jobs",
+                "this server does not serve the Job API",
+            ),
         ] {
             match self.read(kind, plural, rights).await {
                 Ok(more) => found.extend(more),
@@ -49,7 +53,7 @@ impl Reader<'_> {
                     rights.notes.push(note);
                 }
                 Err(error) => {
-                    let note = format!("{error}: not all that waits is shown");
+                    let note = format!("{error}; some waiting requests are not shown");
                     rights.lack(Unseen::All, note);
                 }
             }
@@ -57,7 +61,8 @@ impl Reader<'_> {
         Ok(found)
     }
 
-    /// Lists one kind: everywhere if it matters and is allowed, else in the namespaces that are asked about.
+    /// Lists one kind: cluster-wide if that is needed and permitted, otherwise in the queried
+    /// namespaces.
     async fn read(
         &self,
         kind: HolderKind,
@@ -66,7 +71,7 @@ impl Reader<'_> {
     ) -> Result<Vec<RequestRead>, CliError> {
         let missing = |of: &str| {
             format!(
-                "you may not read {plural} of {of}: those that wait are neither shown nor counted"
+                "you do not have permission to read {plural} in {of}; any that are waiting are not shown or counted"
             )
         };
         if self.wide {
@@ -117,7 +122,7 @@ mod tests {
     use super::*;
     use crate::client::ServerClock;
 
-    /// A server without objects that does not know one kind.
+    /// Returns an empty mock server that responds with 404 for one kind.
     fn server(unknown: &'static str) -> Server {
         let service = tower::service_fn(move |request: Request<Body>| {
             let (code, answer) = match request.uri().path().ends_with(unknown) {
@@ -144,11 +149,11 @@ mod tests {
         for (unknown, why) in [
             (
                 "/slotclaims",
-                "the CRD of slotclaims is not installed, so there are no claims",
+                "the slotclaims CRD is not installed, so there are no claims",
             ),
             (
                 "/jobs",
-                "this server does not know Jobs, so there are no Jobs",
+                "this server does not serve the Job API, so there are no Jobs",
             ),
         ] {
             let reader = Reader {

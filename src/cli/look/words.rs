@@ -1,10 +1,10 @@
-//! Ages, times, amounts and modes as people read them. Pure.
+//! Human-readable formatting of ages, times, amounts and modes.
 
 use jiff::Timestamp;
 
 use crate::ledger::{Amount, Micros, Mode};
 
-/// The time since something happened, as kubectl writes it: at most two units, and none that is zero.
+/// Formats an age as kubectl does: at most two units, omitting a second unit of zero.
 pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
     let seconds = now.since(then).0 / 1_000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -19,19 +19,19 @@ pub(in crate::cli) fn age(now: Micros, then: Micros) -> String {
     }
 }
 
-/// A time as the API writes it, to the second.
+/// Formats a time as RFC 3339 with one-second precision, as the API does.
 pub(in crate::cli) fn time(at: Micros) -> String {
     let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
     let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX);
     format!("{time:.0}")
 }
 
-/// A time in a sentence for people.
+/// Formats a time for use in a message.
 pub(in crate::cli) fn moment(at: Micros) -> String {
     time(at).replace('T', " ").replace('Z', " UTC")
 }
 
-/// A time. Programs read it in the format of the API, people as an age.
+/// A time that serializes as RFC 3339 and is displayed as an age.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(in crate::cli) struct Time(pub(in crate::cli) Micros);
 
@@ -41,7 +41,7 @@ impl serde::Serialize for Time {
     }
 }
 
-/// How much of a limit or lock: `2`, `exclusive`, `shared`.
+/// Formats an amount: `2`, `exclusive` or `shared`.
 pub(in crate::cli) fn amount(amount: Amount) -> String {
     match amount {
         Amount::Slots(slots) | Amount::Rate(slots) => slots.to_string(),
@@ -50,7 +50,7 @@ pub(in crate::cli) fn amount(amount: Amount) -> String {
     }
 }
 
-/// The same as two values: a number of slots, or the mode of a lock.
+/// Splits an amount into a slot count or a lock mode.
 pub(in crate::cli) fn parts(of: Amount) -> (Option<u32>, Option<String>) {
     match of {
         Amount::Slots(slots) | Amount::Rate(slots) => (Some(slots), None),
@@ -66,7 +66,8 @@ pub(in crate::cli) fn mode(mode: Mode) -> &'static str {
     }
 }
 
-/// A name as commands take it. Limits and pods have only the name, everything else has its kind, as in `lock/production`.
+/// Formats a name in command-line form: bare for limits and pods, otherwise prefixed with the kind,
+/// as in `lock/production`.
 pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
     match kind {
         "limit" | "pod" => name.to_owned(),
@@ -74,11 +75,19 @@ pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
     }
 }
 
-/// `1 slot`, `2 slots`.
+/// Formats a count with a pluralized noun: `1 slot`, `2 slots`.
 pub(in crate::cli) fn counted(count: impl std::fmt::Display, what: &str) -> String {
     match count.to_string().as_str() {
         "1" => format!("1 {what}"),
         many => format!("{many} {what}s"),
+    }
+}
+
+/// Formats a combined count: `1 limit or lock`, `3 limits and locks`.
+pub(in crate::cli) fn limits_and_locks(count: usize) -> String {
+    match count {
+        1 => "1 limit or lock".to_owned(),
+        _ => format!("{count} limits and locks"),
     }
 }
 
@@ -104,7 +113,7 @@ mod tests {
             let then = Micros(now.0 - seconds * 1_000_000);
             assert_eq!(age(now, then), written, "{seconds}");
         }
-        // If our clock lags behind, the age is 0.
+        // If the local clock is behind, the age saturates at zero.
         assert_eq!(age(Micros(0), now), "0s");
         assert_eq!(time(now), "1970-01-12T13:46:40Z");
     }

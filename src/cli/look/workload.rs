@@ -1,5 +1,5 @@
-//! The Job, Deployment or other workload that a pod belongs to: users know it by name, and Sluice knows only its pods.
-//! Pure; tested below.
+//! Maps pods to the workloads that own them. Users refer to Jobs and Deployments by name, while
+//! Sluice tracks only their pods.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use kube::api::DynamicObject;
 use super::kind::is_meant;
 use crate::cli::table::printable;
 
-/// The kind whose pods belong to its Jobs.
+/// The one workload kind that owns its pods indirectly through Jobs.
 pub(in crate::cli) const CRON_JOB: &str = "CronJob";
 
-/// Kinds of workloads, their API groups and short names. The last two are of Argo Workflows and Tekton, which create pods
-/// without a Job.
+/// The workload kinds, as (kind, API group, short name). The last two belong to Argo Workflows and
+/// Tekton, which create pods without a Job.
 const KINDS: [(&str, &str, &str); 8] = [
     (CRON_JOB, "batch", "cj"),
     ("Job", "batch", "job"),
@@ -25,17 +25,17 @@ const KINDS: [(&str, &str, &str); 8] = [
     ("TaskRun", "tekton.dev", "tr"),
 ];
 
-/// Label of the pods of a Deployment. Its value is the last part of the ReplicaSet's name.
+/// The label on a Deployment's pods whose value is the suffix of the ReplicaSet's name.
 const HASH: &str = "pod-template-hash";
 
-/// A workload.
+/// The kind and name of a workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Workload {
     pub(in crate::cli) kind: &'static str,
     pub(in crate::cli) name: String,
 }
 
-/// What the metadata of a pod says about its owner.
+/// The ownership metadata of a pod.
 #[derive(Clone, Copy)]
 pub(in crate::cli) struct Made<'a> {
     controller: Option<&'a OwnerReference>,
@@ -62,7 +62,7 @@ impl<'a> From<&'a DynamicObject> for Made<'a> {
 }
 
 impl Workload {
-    /// Reads a workload as users write it, `job/render`, or as kubectl prints it, `job.batch/render`.
+    /// Parses `job/render`, or `job.batch/render` as printed by kubectl.
     pub(in crate::cli) fn spelled(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once('/')?;
         let mut kinds = KINDS.iter();
@@ -74,7 +74,8 @@ impl Workload {
         })
     }
 
-    /// The workload of a pod. For a pod of a Deployment, that is the Deployment and not its ReplicaSet.
+    /// Returns the workload of a pod. For a Deployment's pod, this is the Deployment rather than
+    /// the ReplicaSet.
     pub(in crate::cli) fn of<'a>(pod: impl Into<Made<'a>>) -> Option<Self> {
         let made = pod.into();
         let owner = Self::owner(made)?;
@@ -90,7 +91,7 @@ impl Workload {
         })
     }
 
-    /// The direct owner of a pod. For a pod of a Deployment, that is a ReplicaSet.
+    /// Returns the direct owner of a pod. For a Deployment's pod, this is the ReplicaSet.
     fn owner(made: Made<'_>) -> Option<Self> {
         let owner = made.controller?;
         let (kind, ..) = KINDS.iter().find(|it| it.0 == owner.kind)?;
@@ -100,13 +101,13 @@ impl Workload {
         })
     }
 
-    /// The workload as users write it: `deploy/web`.
+    /// Returns the name in command-line form: `deploy/web`.
     pub(in crate::cli) fn short(&self) -> String {
         let kind = KINDS.iter().find(|it| it.0 == self.kind);
         format!("{}/{}", kind.map_or(self.kind, |it| it.2), self.name)
     }
 
-    /// Whether a pod, or a Job of a CronJob, belongs to this workload.
+    /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
     pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<Made<'a>>) -> bool {
         let made = pod.into();
         [Self::of(made), Self::owner(made)]
@@ -116,7 +117,7 @@ impl Workload {
     }
 }
 
-/// The owner of a pod, as text for people. It may also be a RayCluster or any other controller of pods.
+/// Formats the owner of a pod for display. The owner can be any controller, such as a RayCluster.
 pub(in crate::cli) fn shown(made: Made<'_>) -> Option<String> {
     let owner = made.controller?;
     let of_any = || format!("{} {}", owner.kind, owner.name);
@@ -124,7 +125,7 @@ pub(in crate::cli) fn shown(made: Made<'_>) -> Option<String> {
     Some(printable(&shown))
 }
 
-/// The version of a Deployment's template that a pod was made from.
+/// Returns the `pod-template-hash` of a Deployment's pod.
 pub(in crate::cli) fn template(made: Made<'_>) -> Option<String> {
     made.template.cloned()
 }

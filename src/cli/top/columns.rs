@@ -1,18 +1,18 @@
-//! The columns of `sluice top`: as wide as their texts, and shortened with a mark where the terminal is too narrow. Pure;
-//! tested below.
+//! Column layout for `sluice top`. Columns fit their content and are truncated with an ellipsis in
+//! narrow terminals.
 
-/// Width of a bar, in a wide and in a narrow terminal.
+/// The width of a usage bar in a wide and in a narrow terminal.
 const BAR_WIDTHS: [u16; 2] = [20, 8];
-/// Narrowest terminal with a wide bar.
+/// The minimum terminal width for a wide bar.
 const WIDE: u16 = 110;
 
-/// How wide bars are in a terminal of this width.
+/// Returns the bar width for a terminal width.
 pub(super) fn bar_width(room: u16) -> u16 {
     let [wide, narrow] = BAR_WIDTHS;
     if room < WIDE { narrow } else { wide }
 }
 
-/// A bar with full blocks for the slots in use. That of a lock, which has no slots, is full or empty.
+/// Renders a usage bar. A lock has no slots, so its bar is either full or empty.
 pub(super) fn bar(in_use: u64, slots: Option<u64>, width: u16) -> String {
     let all = u64::from(width);
     let held = match slots {
@@ -24,7 +24,7 @@ pub(super) fn bar(in_use: u64, slots: Option<u64>, width: u16) -> String {
     format!("{}{}", "█".repeat(held), "░".repeat(free))
 }
 
-/// The width of each column. If all texts together are too wide, the widest columns get narrower.
+/// Returns the width of each column, shrinking the widest ones until the table fits.
 pub(super) fn widths<'a>(
     headings: &[&str],
     rows: impl Iterator<Item = &'a [String]>,
@@ -37,7 +37,7 @@ pub(super) fn widths<'a>(
             *width = length(text).max(*width);
         }
     }
-    // There is a space between two columns.
+    // Columns are separated by one space.
     let gaps = u16::try_from(widths.len()).unwrap_or(0).saturating_sub(1);
     let room = usize::from(room.saturating_sub(gaps));
     while widths.iter().copied().map(usize::from).sum::<usize>() > room {
@@ -49,7 +49,8 @@ pub(super) fn widths<'a>(
     widths
 }
 
-/// A text in this width. A sentence loses its end, and a name its middle, because names of pods differ at the end.
+/// Truncates `text` to `width`. Messages lose their end; names lose their middle, because pod names
+/// differ in their suffix.
 pub(super) fn shortened(text: &str, width: u16) -> String {
     let (length, width) = (text.chars().count(), usize::from(width));
     if length <= width {

@@ -1,5 +1,4 @@
-//! The screen of `sluice top`, and what its keys do. This code reads nothing from the server. Tested below on a screen
-//! in memory.
+//! Rendering and key handling for `sluice top`. Makes no API requests.
 
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -12,15 +11,15 @@ use super::columns;
 use crate::cli::live::lines::Line;
 use crate::cli::live::request_row::RequestRow;
 use crate::cli::live::views::{Subject, View};
+use crate::cli::look::explain::Answer;
 use crate::cli::look::words::{self, Time};
 use crate::cli::table::printable;
-use crate::cli::why::Answer;
 use crate::ledger::Micros;
 
-/// Most lines about what needs a person, above the limits. `sluice ui` shows them all.
+/// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
 const TROUBLES_MAX: usize = 3;
 
-/// Columns that a wrapped line may leave free at its end.
+/// The number of columns that word wrapping may leave unused at the end of a line.
 const WORD_WIDTH: usize = 12;
 
 const LIMITS: [&str; 8] = [
@@ -36,12 +35,12 @@ const LIMITS: [&str; 8] = [
 
 const PEOPLE: [&str; 7] = ["PLACE", "NAMESPACE", "NAME", "OWNER", "SLOTS", "SINCE", ""];
 
-/// What a key does.
+/// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Key {
-    /// The key ends `sluice top`.
+    /// Exit `sluice top`.
     Ends,
-    /// The key changes what is shown.
+    /// Rebuild the view.
     Changes,
     Nothing,
 }
@@ -50,13 +49,13 @@ pub(super) enum Key {
 #[derive(Debug, Default)]
 pub(super) struct Screen {
     namespace: Option<String>,
-    /// What the user has opened, the newest last. Escape goes back to the entry before.
+    /// The navigation stack. Escape pops the last entry.
     path: Vec<Subject>,
-    /// The text of a search, while it is typed.
+    /// The search query, while it is being typed.
     typed: Option<String>,
     view: Option<View>,
     now: Micros,
-    /// What is shown first, because nothing is granted.
+    /// Reasons why nothing is being granted, displayed at the top.
     warnings: Vec<String>,
     notes: Vec<String>,
     chosen: usize,
@@ -74,12 +73,12 @@ impl Screen {
         self.namespace.as_deref()
     }
 
-    /// What the user looks at.
+    /// Returns the current route.
     pub(super) fn asked(&self) -> &Subject {
         self.path.last().unwrap_or(&Subject::All)
     }
 
-    /// Shows a new view.
+    /// Replaces the displayed view.
     pub(super) fn show(
         &mut self,
         view: View,
@@ -125,7 +124,7 @@ impl Screen {
         Key::Changes
     }
 
-    /// Handles a key during a search. Each key updates the results.
+    /// Handles a key in search mode, updating the results incrementally.
     fn type_in(&mut self, key: KeyCode) -> Key {
         let mut text = self.typed.take().unwrap_or_default();
         if matches!(self.asked(), Subject::Found(_)) {
@@ -153,7 +152,7 @@ impl Screen {
         self.path.push(place);
     }
 
-    /// The view that each row opens, in the order of the rows.
+    /// Returns the route that each row opens, in row order.
     fn places(&self) -> Vec<Subject> {
         match &self.view {
             Some(View::All(all)) => all.limits.iter().filter_map(limit).collect(),
@@ -208,14 +207,14 @@ impl Screen {
             (Some(text), _) => (format!("search: {text}_"), Style::new()),
             (None, Some(note)) => (printable(note), Style::new().fg(Color::Yellow)),
             (None, None) => (
-                "Enter opens, Escape goes back, / searches, q ends".to_owned(),
+                "Enter: open  Escape: back  /: search  q: quit".to_owned(),
                 Style::new().fg(Color::DarkGray),
             ),
         };
         frame.render_widget(Text::styled(text, style), foot);
     }
 
-    /// What needs a person, a line for each.
+    /// Returns one line per problem that needs user action.
     fn troubles(&self) -> Vec<String> {
         let Some(View::All(all)) = &self.view else {
             return Vec::new();
@@ -232,11 +231,12 @@ impl Screen {
             None => "all namespaces".to_owned(),
         };
         match &self.view {
-            None => "reading…".to_owned(),
+            None => "loading…".to_owned(),
             Some(View::All(all)) => {
                 let count = all.limits.len().saturating_add(all.more);
                 format!(
-                    "{place}: {count} limits and locks, {} waiting  {at}",
+                    "{place}: {}, {} waiting  {at}",
+                    words::limits_and_locks(count),
                     all.waiting
                 )
             }
@@ -276,8 +276,8 @@ impl Screen {
                 (&PEOPLE, people.collect())
             }
             Some(View::Found(found)) => {
-                let limits = found.limits.iter().map(|it| self.line(it, bar));
-                let requests = found.requests.iter().map(|it| self.found(it));
+                let limits = found.limits.iter().map(|it| self.limit_cells(it, bar));
+                let requests = found.requests.iter().map(|it| self.search_result_cells(it));
                 let rows = limits
                     .chain(requests)
                     .map(|it| (Vec::from(it), Style::new()));
@@ -285,7 +285,7 @@ impl Screen {
             }
             Some(View::All(all)) => {
                 let limits = all.limits.iter();
-                let rows = limits.map(|it| (Vec::from(self.line(it, bar)), color(it)));
+                let rows = limits.map(|it| (Vec::from(self.limit_cells(it, bar)), color(it)));
                 (&LIMITS, rows.collect())
             }
             Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
@@ -302,7 +302,7 @@ impl Screen {
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
     }
 
-    fn line(&self, it: &Line, bar: u16) -> [String; 8] {
+    fn limit_cells(&self, it: &Line, bar: u16) -> [String; 8] {
         [
             it.namespace.clone(),
             words::short(it.kind, &it.key),
@@ -315,8 +315,8 @@ impl Screen {
         ]
     }
 
-    /// The row of a pod or claim that a search has found, in the columns of limits.
-    fn found(&self, it: &RequestRow) -> [String; 8] {
+    /// Formats a pod or claim in the search results, using the columns of the limit table.
+    fn search_result_cells(&self, it: &RequestRow) -> [String; 8] {
         let name = format!("{} {}", it.kind, it.name);
         let state = it.state.as_deref().unwrap_or_default();
         let (namespace, age) = (it.namespace.clone(), self.age(Some(it.since)));
@@ -333,7 +333,7 @@ impl Screen {
         ]
     }
 
-    /// The row of a holder, or of a request at this place in the queue.
+    /// Formats a holder, or a waiting request with its queue position.
     fn person(&self, place: &str, it: &RequestRow) -> [String; 7] {
         let owner = it.owner.as_deref().unwrap_or_default();
         let who = match it.count {
@@ -360,16 +360,16 @@ impl Screen {
     }
 }
 
-/// The most lines that a text takes if it is wrapped at this width.
+/// Returns an upper bound on the number of lines of `text` when wrapped at `width`.
 fn lines(text: &str, width: u16) -> usize {
-    // A line may end a word earlier than the screen.
+    // Word wrapping can break a line up to one word early.
     let width = usize::from(width).saturating_sub(WORD_WIDTH).max(1);
     text.chars().count().div_ceil(width)
 }
 
 fn answer(why: &Answer) -> String {
     let command = why.command.as_ref();
-    let remedy = command.map(|it| format!("\nto solve it: {it}\n"));
+    let remedy = command.map(|it| format!("\nsuggested fix: {it}\n"));
     format!(
         "{}\n\n{}\n{}",
         why.reason,

@@ -1,4 +1,4 @@
-//! Tests of what is drawn for sample objects, and of the keys.
+//! Tests for rendering and key handling, on an in-memory terminal.
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -51,7 +51,7 @@ fn words(line: &str) -> Vec<&str> {
 fn limits_with_a_queue_come_first() {
     let picture = picture();
     let mut screen = Screen::new(Some("team".to_owned()));
-    assert_eq!(drawn(&screen)[0], "reading…");
+    assert_eq!(drawn(&screen)[0], "loading…");
     press(&mut screen, &picture, KeyCode::Null);
     let lines = drawn(&screen);
     assert_eq!(
@@ -89,7 +89,7 @@ fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
     }
     press(&mut screen, &picture, KeyCode::Enter);
     let lines = drawn(&screen);
-    assert_eq!(lines[0], "Pod team/second has waited for 8m");
+    assert_eq!(lines[0], "Pod team/second has been waiting for 8m");
     assert_eq!(lines[1], "WaitingForSlots");
     for _ in 0..2 {
         assert_eq!(press(&mut screen, &picture, KeyCode::Esc), Key::Changes);
@@ -104,7 +104,7 @@ fn a_search_shows_what_it_finds_while_it_is_typed() {
     let mut screen = Screen::new(None);
     press(&mut screen, &picture, KeyCode::Null);
     press(&mut screen, &picture, KeyCode::Char('/'));
-    // One of these letters is q, which ends `sluice top` outside of a search.
+    // The query contains `q`, which would quit outside search mode.
     for letter in "seqx".chars() {
         press(&mut screen, &picture, KeyCode::Char(letter));
     }

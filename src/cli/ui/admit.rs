@@ -1,22 +1,26 @@
-//! Decides which requests get an answer. Other users of this machine and other websites in the same browser must not
-//! read the data:
+//! Request authorization for the UI server.
 //!
-//! - a `Host` that is not a name of this machine is refused. Otherwise a website could point its own name here;
-//! - data is sent only for the token in the link. The token is after the `#`, so no log and no `Referer` has it. There
-//!   are no cookies, because browsers would send them to every port of a host;
-//! - the page may load nothing from other servers, and may not make markup from text.
+//! Other users of this machine and other websites in the same browser must not be able to read the
+//! data:
 //!
-//! Pure. Tested below, and in a browser by `tests/it/cli/ui.rs`.
+//! - Requests with a non-loopback `Host` are rejected, to prevent DNS rebinding.
+//! - Data requires the token from the link. The token is in the URL fragment, so it never appears
+//!   in logs or `Referer` headers. Cookies are not used, because browsers send them to every port
+//!   of a host.
+//! - The content security policy forbids loading from other origins and creating markup from
+//!   strings.
+//!
+//! Also tested in a browser by `tests/it/cli/ui.rs`.
 
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, Method, StatusCode};
 
 use super::paths::file;
 
-/// The names by which browsers reach this machine.
+/// The accepted loopback host names.
 const HOSTS: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 
-/// Headers of every answer.
+/// Security headers set on every response.
 pub(super) const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -29,7 +33,8 @@ pub(super) const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-/// Checks a request. Returns the file to send, `None` if the request gets data, or the status code of a refusal.
+/// Authorizes a request. Returns the static file to serve, `None` for an authorized data request,
+/// or the status code to reject it with.
 pub(super) fn admit(
     method: &Method,
     path: &str,
@@ -68,7 +73,7 @@ pub(super) fn admit(
     }
 }
 
-/// Whether two texts are equal. The time that this takes does not depend on where they differ.
+/// Compares two strings in constant time.
 fn is_same(given: &str, token: &str) -> bool {
     let differing = given
         .bytes()
@@ -140,7 +145,7 @@ mod tests {
         assert_eq!(posted, Err(StatusCode::METHOD_NOT_ALLOWED));
         let elsewhere = asks(get, "/page", "localhost", "Bearer t0ken");
         assert_eq!(elsewhere, Err(StatusCode::NOT_FOUND));
-        // A request with two hosts is refused.
+        // A request with two `Host` headers is rejected.
         let mut two = headers("localhost", "Bearer t0ken");
         two.append(HOST, "evil.example".parse().unwrap());
         assert_eq!(admit(get, "/", &two, "t0ken"), Err(StatusCode::FORBIDDEN));

@@ -1,13 +1,13 @@
-//! The paths of the page's server: the files of the page, and its views. Pure; tested below.
+//! Routes of the UI server: static files and views.
 
 use percent_encoding::percent_decode_str;
 
 use crate::cli::live::views::Subject;
 
-/// Most characters of a search.
+/// The maximum length of a search query, in characters.
 const FIND_MAX: usize = 200;
 
-/// The page itself, which contains no data.
+/// The static files, as (path, content type, body). They contain no cluster data.
 const FILES: [(&str, &str, &str); 4] = [
     (
         "/",
@@ -27,14 +27,15 @@ const FILES: [(&str, &str, &str); 4] = [
     ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
 ];
 
-/// The file at a path: its type and text.
+/// Returns the content type and body of the static file at `path`.
 pub(super) fn file(path: &str) -> Option<(&'static str, &'static str)> {
     let file = FILES.iter().find(|it| it.0 == path)?;
     Some((file.1, file.2))
 }
 
-/// The view that a path asks for: `/view/`, `/view/limit/NAMESPACE/KEY`, `/view/lock/…`, `/view/pod/NAMESPACE/NAME`,
-/// `/view/claim/…`, `/view/job/…`, and `/view/find/TEXT` for everything that has this text in its name.
+/// Parses a view path: `/view/`, `/view/limit/NAMESPACE/KEY`, `/view/lock/…`,
+/// `/view/pod/NAMESPACE/NAME`, `/view/claim/…`, `/view/job/…`, or `/view/find/TEXT` to search by
+/// name.
 pub(super) fn asked(path: &str) -> Option<Subject> {
     let path = percent_decode_str(path.strip_prefix("/view/")?);
     let path = path.decode_utf8().ok()?;

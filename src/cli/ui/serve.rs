@@ -1,4 +1,6 @@
-//! The page's server: files, and a stream of views for each open page. Tested in a browser by `tests/it/cli/ui.rs`.
+//! The UI's HTTP server. Serves static files, and streams views to each open page as NDJSON.
+//!
+//! Tested in a browser by `tests/it/cli/ui.rs`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,46 +27,46 @@ use crate::cli::live::watches::Live;
 use crate::cli::look::words;
 use crate::connections::accept;
 
-/// How long a browser may take to send a request.
+/// The timeout for reading request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most bytes that a connection may buffer.
+/// The maximum buffer size per connection.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
-/// Longest pause between two lines. An empty line shows that the server is alive.
+/// The interval after which an idle stream sends an empty line as a keepalive.
 const ALIVE_EVERY: Duration = Duration::from_secs(5);
-/// Shortest time between two views for one page.
+/// The minimum interval between two views on one stream.
 const VIEW_EVERY: Duration = Duration::from_secs(1);
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// The state of the page's server.
+/// State shared by all connections.
 pub(super) struct Site {
     pub(super) live: Arc<Live>,
     pub(super) pictures: Pictures,
     pub(super) token: String,
-    /// The one namespace that is shown, if not all.
+    /// The namespace to display, or `None` for all.
     pub(super) namespace: Option<String>,
 }
 
-/// A view as it is sent to the page.
+/// The JSON payload of one view.
 #[derive(Serialize)]
 struct Sent<'a> {
-    /// The moment that the view shows.
+    /// The time that the view reflects.
     now: String,
-    /// Nothing newer is known, so this moment may be long ago.
+    /// Whether the view is stale, in which case `now` may be long past.
     old: bool,
-    /// Why this is not live, or only in part.
+    /// The reason why the view is stale or only partly live.
     fault: Option<&'a str>,
     place: &'a str,
-    /// Commands that show the same in a terminal.
+    /// Equivalent CLI commands.
     same: &'a [String],
-    /// What the page says first, because nothing is granted.
+    /// Reasons why nothing is being granted, displayed at the top.
     warnings: &'a [String],
     notes: &'a [String],
     shown: &'a View,
 }
 
 impl Site {
-    /// Serves until it is dropped.
+    /// Serves connections until the future is dropped.
     pub(super) async fn serve(self, listener: TcpListener) {
         let site = Arc::new(self);
         accept(listener, |stream| Arc::clone(&site).connection(stream)).await;
@@ -73,9 +75,9 @@ impl Site {
     async fn connection(self: Arc<Self>, stream: TcpStream) {
         let service = service_fn(move |request: Request<Incoming>| {
             let site = Arc::clone(&self);
-            async move { site.answer(&request) }
+            async move { site.handle(&request) }
         });
-        // It is no error if a browser closes the connection.
+        // Browsers may close the connection at any time, so errors are ignored.
         let _ = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
@@ -84,7 +86,7 @@ impl Site {
             .await;
     }
 
-    fn answer(
+    fn handle(
         self: &Arc<Self>,
         request: &Request<Incoming>,
     ) -> Result<Response<Body>, http::Error> {
@@ -107,7 +109,7 @@ impl Site {
         }
     }
 
-    /// Sends the view that is asked for, and again whenever it has changed. Each view is a line.
+    /// Streams the requested view: one line initially, and one after each change.
     fn lines(
         self: Arc<Self>,
         asked: Subject,
@@ -135,26 +137,27 @@ impl Site {
     }
 }
 
-/// One open page.
+/// The stream state of one open page.
 struct Page {
     site: Arc<Site>,
     pictures: watch::Receiver<Option<Arc<Picture>>>,
     asked: Subject,
     same: Vec<String>,
-    /// What the page shows now: the view, the warnings and the notes, and why it is not live.
+    /// The last view sent, with its warnings, notes and staleness.
     last: Option<(View, [Vec<String>; 2], Option<Fault>)>,
-    /// Earliest time for the next view.
+    /// The earliest time to send the next view.
     next: Instant,
     closer: Closer,
 }
 
 impl Page {
-    /// Waits for the next line. `None` if there are no more pictures.
+    /// Waits for the next line. Returns `None` once the snapshot publisher has stopped.
     async fn line(&mut self) -> Option<String> {
         let alive = sleep(ALIVE_EVERY);
         tokio::pin!(alive);
         if self.last.is_none() {
-            // Show the newest picture immediately, although it may be old if no page was open before.
+            // Send the latest snapshot immediately, although it may be old if no page was open
+            // before.
             self.pictures.mark_changed();
         }
         loop {
@@ -179,9 +182,10 @@ impl Page {
             let (shown, [warnings, notes], fault) = self.last.insert(new);
             let now = self.site.live.now();
             let (now, fault) = match fault {
-                Some(Fault::Old(_)) => {
-                    (picture.snapshot.now, Some("No answer from the API server"))
-                }
+                Some(Fault::Old(_)) => (
+                    picture.snapshot.now,
+                    Some("No response from the API server"),
+                ),
                 Some(Fault::Partly(what)) => (now, Some(what.as_str())),
                 None => (now, None),
             };
@@ -195,7 +199,7 @@ impl Page {
                 notes,
                 shown,
             };
-            // This cannot fail: texts and numbers can always be written as JSON.
+            // Serializing strings and numbers cannot fail.
             let text = serde_json::to_string(&sent).unwrap_or_default();
             return Some(format!("{text}\n"));
         }
@@ -207,23 +211,25 @@ fn answer(
     content_type: &str,
     body: Body,
 ) -> Result<Response<Body>, http::Error> {
-    let answer = Response::builder()
+    let builder = Response::builder()
         .status(status)
         .header(CONTENT_TYPE, content_type);
-    let with_all = HEADERS
-        .iter()
-        .fold(answer, |answer, (name, value)| answer.header(*name, *value));
+    let with_all = HEADERS.iter().fold(builder, |builder, (name, value)| {
+        builder.header(*name, *value)
+    });
     with_all.body(body)
 }
 
 fn plain(status: StatusCode) -> Result<Response<Body>, http::Error> {
     let text = match status {
         StatusCode::FORBIDDEN => {
-            "this page is open to this machine only: use the link that `sluice ui` prints\n"
+            "this page is only accessible from this machine; use the link printed by `sluice ui`\n"
         }
-        StatusCode::UNAUTHORIZED => "use the link that `sluice ui` prints\n",
-        StatusCode::METHOD_NOT_ALLOWED => "this page only reads\n",
-        _ => "there is nothing here\n",
+        StatusCode::UNAUTHORIZED => {
+            "missing or invalid token; use the link printed by `sluice ui`\n"
+        }
+        StatusCode::METHOD_NOT_ALLOWED => "this page is read-only\n",
+        _ => "not found\n",
     };
     let body = Full::new(Bytes::from_static(text.as_bytes()));
     answer(status, "text/plain; charset=utf-8", body.boxed_unsync())

@@ -1,5 +1,5 @@
-//! `sluice why lock/NAME` and `sluice why climit/NAME`: the state of a limit or lock, and the problems of its holders.
-//! Tested in `tests/it/cli/unhealthy.rs`.
+//! `sluice why lock/NAME` and `sluice why climit/NAME`: reports the state of a limit or lock and
+//! the problems of its holders. Tested in `tests/it/cli/unhealthy.rs`.
 
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ struct Explanation {
     kind: String,
     namespace: String,
     name: String,
-    /// `AwaitingProof`, or the reason of the condition `Ready`.
+    /// `AwaitingProof`, or the reason of the `Ready` condition.
     reason: String,
     message: String,
     notes: Vec<String>,
@@ -55,7 +55,7 @@ pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Res
         let lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
         let here = anywhere(key);
         format!(
-            "{key}: {}\n{}\n`sluice holders {here}` lists the holders, `sluice queue {here}` the queue\n",
+            "{key}: {}\n{}\nrun `sluice holders {here}` to list the holders, or `sluice queue {here}` to list the queue\n",
             explanation.reason,
             lines.join("\n")
         )

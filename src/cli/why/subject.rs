@@ -1,5 +1,5 @@
-//! Reads the object that `sluice why` is asked about: a pod, a claim, a Job, or a pod of a workload. Tested below and
-//! on the real control plane (`tests/it/cli`).
+//! Resolves the argument of `sluice why` to a pod, a claim, a Job, or a representative pod of a
+//! workload.
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -9,15 +9,15 @@ use crate::cli::error::{CliError, failed};
 use crate::cli::look::explain::holders;
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::workload::{CRON_JOB, Workload};
-use crate::cli::look::{Server, claims, jobs, pods};
+use crate::cli::look::{Server, claims, jobs, pods, words};
 use crate::cli::objects::list_pages;
 use crate::controller::translate::{LeftAlone, Starter};
 use crate::ledger::{HolderKind, Version};
 
-/// What the user asks about.
+/// The object to explain.
 pub(super) enum Subject<'a> {
     Workload(Workload),
-    /// A pod or a claim, with its kind if the user has given one.
+    /// A pod or claim, with its kind if the user specified one.
     Named(Option<HolderKind>, &'a str),
 }
 
@@ -30,7 +30,7 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Reads what the user asks about. Adds a note if one pod stands for several.
+/// Reads the target. Also returns a note if one pod or Job was chosen to represent a workload.
 pub(super) async fn read(
     server: &Server,
     subject: &Subject<'_>,
@@ -41,7 +41,7 @@ pub(super) async fn read(
             let job = newest_job(server, cron).await?;
             let (read, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
-            let of = format!("{cron}: this is about {job}, its newest Job{note}");
+            let of = format!("{cron}: showing its newest Job, {job}{note}");
             Ok((read, Some(of)))
         }
         Subject::Workload(workload) => read_workload(server, workload, priority_max).await,
@@ -52,23 +52,23 @@ pub(super) async fn read(
     }
 }
 
-/// Why the answer about a Job is about one of its pods.
+/// The reason why a workload is explained through one of its pods.
 enum ByPods {
-    /// The workload is no Job, or the Job cannot be read. Its pods may be readable.
+    /// The workload is not a Job, or the Job cannot be read. Its pods may still be readable.
     Unknown,
-    /// There is no Job of this name.
+    /// The Job does not exist.
     Missing,
-    /// The Job does not ask for slots as a whole.
+    /// The Job does not request slots as a whole.
     LeftAlone {
         why: LeftAlone,
         suspended: bool,
-        /// What resumes the Job in place of Sluice.
+        /// The controller that resumes the Job instead of Sluice.
         starter: Option<Starter>,
     },
 }
 
 impl ByPods {
-    /// A note to add to the answer about a pod.
+    /// Returns a note to add to the pod's explanation.
     fn note(&self) -> Option<&'static str> {
         match self {
             Self::LeftAlone {
@@ -79,12 +79,12 @@ impl ByPods {
         }
     }
 
-    /// The error message if there are no pods either.
+    /// Returns the error message for a workload that has no pods either.
     fn without_pods(&self, workload: &Workload, namespace: &str) -> String {
         let name = &workload.name;
         match self {
             Self::Missing => format!(
-                "{workload} does not exist in namespace {namespace}; `kubectl get jobs` lists them, and -n chooses another namespace. A deleted Job keeps its slots until its pods have ended: `sluice holders` shows it"
+                "{workload} does not exist in namespace {namespace}; run `kubectl get jobs` to list Jobs, or use -n to select another namespace. A deleted Job keeps its slots until its pods have terminated, and is listed by `sluice holders` until then"
             ),
             Self::LeftAlone {
                 why: LeftAlone::AsksNothing | LeftAlone::TemplateAsks,
@@ -92,11 +92,11 @@ impl ByPods {
                 starter: Some(starter),
             } => {
                 let starter = match starter {
-                    Starter::Kueue => "Kueue starts it when its queue has room",
-                    Starter::Owner => "the controller that owns it starts it",
+                    Starter::Kueue => "Kueue will start it when its queue has capacity",
+                    Starter::Owner => "the controller that owns it will start it",
                 };
                 format!(
-                    "{workload} is suspended: {starter}; `kubectl describe job {name} -n {namespace}` says more"
+                    "{workload} is suspended: {starter}; run `kubectl describe job {name} -n {namespace}` for details"
                 )
             }
             Self::LeftAlone {
@@ -112,13 +112,13 @@ impl ByPods {
                 ..
             } => format!("{workload} has no pods yet: {}", why.sentence()),
             Self::Unknown | Self::LeftAlone { .. } => format!(
-                "{workload} has no pods in namespace {namespace}; `kubectl describe` says why, and -n chooses another namespace"
+                "{workload} has no pods in namespace {namespace}; run `kubectl describe` to see why, or use -n to select another namespace"
             ),
         }
     }
 }
 
-/// Reads the Job itself, if it asks for slots as a whole.
+/// Reads the Job itself, if it requests slots as a whole.
 async fn read_job(
     server: &Server,
     name: &str,
@@ -139,8 +139,8 @@ async fn read_job(
     jobs::read(&object, &classes, priority_max).map_err(|_| ByPods::Unknown)
 }
 
-/// Reads the pod of a workload that has waited longest, else one that has not ended, else any. Reads a Job itself if it
-/// asks for slots as a whole.
+/// Reads a representative pod of a workload: the longest-waiting one, else one that has not
+/// terminated, else any. For a Job that requests slots as a whole, reads the Job itself.
 async fn read_workload(
     server: &Server,
     workload: &Workload,
@@ -167,7 +167,7 @@ async fn read_workload(
         let order = match pod.phase.as_str() {
             "Gated" => 0,
             phase if request::is_over(phase) => 3,
-            // Prefer pods that ask for something: those of an earlier template may not.
+            // Prefer pods with a request, since pods from an earlier template may have none.
             _ => 2_u8.saturating_sub(u8::from(pod.asks)),
         };
         waiting = waiting.saturating_add(usize::from(order == 0));
@@ -182,7 +182,8 @@ async fn read_workload(
         return Err(CliError::Missing(by_pods.without_pods(workload, namespace)));
     };
     let note = format!(
-        "{workload}: {waiting} of {count} pods wait; this is about {}{}",
+        "{workload}: {waiting} of {} waiting; showing {}{}",
+        words::counted(count, "pod"),
         pod.view.name,
         by_pods
             .note()
@@ -191,7 +192,7 @@ async fn read_workload(
     Ok((pod, Some(note)))
 }
 
-/// The newest Job of a CronJob. Its name ends with a number that people do not know.
+/// Finds the newest Job of a CronJob, whose generated name users rarely know.
 async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
     let mut newest: Option<(Option<Timestamp>, String)> = None;
     let look = |job: DynamicObject| {
@@ -205,14 +206,14 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
     list_pages(&api, "jobs", ListParams::default(), look).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
-            "{cron} has no Jobs in namespace {}; `kubectl get cronjobs` lists them, and -n chooses another namespace",
+            "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, or use -n to select another namespace",
             server.namespace
         ))
     })?;
     Ok(Workload { kind: "Job", name })
 }
 
-/// The workload with this name that has pods, if people have left out its kind.
+/// Finds a workload called `name` that has pods, for when the user omitted the kind.
 async fn workload_called(server: &Server, name: &str) -> Option<Workload> {
     let mut found = None;
     let look = |pod: DynamicObject| {
@@ -220,21 +221,21 @@ async fn workload_called(server: &Server, name: &str) -> Option<Workload> {
         found = found.take().or(workload);
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
-    // Without an answer there is no hint.
+    // This only provides a hint, so errors are ignored.
     let _ = list_pages(&api, "pods", ListParams::default(), look).await;
     found
 }
 
-/// Reads the name of a pod or claim, and its kind if the user has given one.
+/// Parses the name of a pod or claim, with its kind if specified.
 fn named(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
     request::spelled(text).ok_or_else(|| {
         CliError::Usage(format!(
-            "{text} does not name a pod, claim or workload: write NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME, and its namespace with -n"
+            "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to set the namespace"
         ))
     })
 }
 
-/// Reads the pod or claim with this name. If no kind is given, a pod is preferred.
+/// Reads the pod or claim called `name`. If no kind is specified, a pod takes precedence.
 async fn read_named(
     server: &Server,
     (kind, name): (Option<HolderKind>, &str),
@@ -245,12 +246,12 @@ async fn read_named(
         Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
         Some(HolderKind::Pod) | None => read_pod(server, name, priority_max).await,
     };
-    // If a pod may not be read, it may still exist.
+    // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
     let mut unread = None;
     match pod {
         Ok(Some(pod)) => return Ok(pod),
         Ok(None) => {}
-        // A caller who may read only claims gets an answer about claims.
+        // Users who can read only claims must still be able to query them.
         Err(error) if kind.is_none() && error.is_forbidden() => unread = Some(error),
         Err(error) => return Err(error),
     }
@@ -260,7 +261,7 @@ async fn read_named(
             Ok(Some(object)) => return Ok(claims::read(object, priority_max)),
             Ok(None) => {}
             Err(source) => {
-                let what = format!("claim {namespace}/{name} cannot be read");
+                let what = format!("failed to read claim {namespace}/{name}");
                 let error = failed(what, source);
                 // A server without the CRD has no claims.
                 if kind.is_some() || !error.is_not_found() {
@@ -276,7 +277,7 @@ async fn read_named(
         && let Some(workload) = workload_called(server, name).await
     {
         return Err(CliError::Missing(format!(
-            "there is no pod or claim {namespace}/{name}, but {workload}: write `sluice why {} -n {namespace}`",
+            "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
             workload.short()
         )));
     }
@@ -285,12 +286,12 @@ async fn read_named(
         Some(HolderKind::Claim | HolderKind::Job) => (
             "claim",
             "slotclaims",
-            "; a claim is deleted a while after it has ended",
+            "; finished claims are deleted after a while",
         ),
         None => (
             "pod or claim",
             "pods,slotclaims",
-            "; a claim is deleted a while after it has ended, and a Job is named with its kind: job/NAME",
+            "; finished claims are deleted after a while, and a Job must be specified as job/NAME",
         ),
     };
     let leases = match kind {
@@ -302,7 +303,7 @@ async fn read_named(
         return Err(CliError::Missing(message));
     }
     Err(CliError::Missing(format!(
-        "{what} {namespace}/{name} does not exist; `kubectl get {plural} -n {namespace}` lists them, and -n chooses another namespace{ended}"
+        "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to list them, or use -n to select another namespace{ended}"
     )))
 }
 
@@ -313,7 +314,7 @@ async fn read_pod(
 ) -> Result<Option<RequestRead>, CliError> {
     let namespace = &server.namespace;
     let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
-    let unread = |source| failed(format!("pod {namespace}/{name} cannot be read"), source);
+    let unread = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
     let found = api.get_opt(name).await.map_err(unread)?;
     let read = found.map(|object| pods::read(&object, priority_max));
     let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
@@ -350,11 +351,11 @@ mod tests {
             ),
             (
                 started_by(Starter::Kueue),
-                "Job a is suspended: Kueue starts it when its queue has room",
+                "Job a is suspended: Kueue will start it when its queue has capacity",
             ),
             (
                 started_by(Starter::Owner),
-                "Job a is suspended: the controller that owns it starts it",
+                "Job a is suspended: the controller that owns it will start it",
             ),
             (
                 left_alone(LeftAlone::AsksNothing, false),

@@ -1,4 +1,4 @@
-//! Adds the problems of holders to the output of `sluice why`. Tested in `tests/it/cli/unhealthy.rs`.
+//! Adds the problems of unhealthy holders to an explanation. Tested in `tests/it/cli/unhealthy.rs`.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ pub(in crate::cli) async fn blocking(
     let keys = demand.into_iter().map(|it| it.0).collect();
     let mut limits = existing(snapshot, &keys);
     let is_full = |key: &LimitKey| full.as_ref() == Some(key);
-    // A holder that needs proof will block the request at a limit that is not the current cause, too.
+    // A holder that needs proof will also block the request, even at a limit that is not the
+    // current cause.
     limits.retain(|it| is_full(&it.key) || unhealthy::requires_proof(it));
     let mut found = inspect(server, &limits, None).await;
     found.retain(|it| it.lease.uid != *uid && (it.needs_proof || is_full(&it.limit)));
@@ -65,7 +66,7 @@ pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Strin
     let (client, clock) = (&server.client, &server.clock);
     let all = match limits::list_both(client, clock, None).await {
         Ok(all) => all,
-        // The error about the pod is the response, so a second failure adds nothing to it.
+        // The caller is already reporting the missing pod, so a second failure is ignored.
         Err(_) => limits::list_both(client, clock, Some(&server.namespace))
             .await
             .unwrap_or_default(),

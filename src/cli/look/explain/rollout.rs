@@ -1,7 +1,8 @@
-//! Advice for pods that wait for other pods of the same Deployment or StatefulSet. Either it has more replicas than there
-//! are slots, or the rolling update of a Deployment keeps old pods, which hold the slots, until new ones are ready. Pure
-//! functions choose the advice, and are tested below. That the advice helps is tested on the real control plane
-//! (`tests/it/cli/told.rs`).
+//! Advice for pods that are blocked by other pods of the same Deployment or StatefulSet.
+//!
+//! Either the workload has more replicas than there are slots, or a rolling update is deadlocked:
+//! the old pods hold the slots, and the Deployment keeps them until new pods are ready.
+//! `tests/it/cli/request_status.rs` verifies that the advice works.
 
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -14,10 +15,11 @@ use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::workload::Workload;
 use crate::ledger::{Cause, HolderKind, LimitKey, LimitKind, RequestState};
 
-/// Annotation of Deployments and ReplicaSets: the number of their template.
+/// The annotation that holds the template revision of a Deployment or ReplicaSet.
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
-/// What the user can do, if this pod waits for other pods of its own Deployment or StatefulSet.
+/// Returns advice as a message suffix, if the pod is blocked only by pods of its own Deployment or
+/// StatefulSet.
 pub(in crate::cli) async fn advice(
     server: &Server,
     pod: &RequestRead,
@@ -58,12 +60,12 @@ pub(in crate::cli) async fn advice(
         )),
         None if is_current => None,
         None => Some(format!(
-            "; it was made from an earlier template of {workload}, which will replace it"
+            "; the pod was created from an earlier template of {workload} and will be replaced"
         )),
     }
 }
 
-/// Reads the Deployment of a waiting pod. Also says whether that pod has the current template.
+/// Reads the Deployment of a waiting pod. Also returns whether the pod has the current template.
 async fn of_deployment(
     server: &Server,
     workload: &Workload,
@@ -87,7 +89,8 @@ async fn of_deployment(
     Some((is_current, update))
 }
 
-/// Reads the StatefulSet of a waiting pod. Its updates stop each pod before they make the next one, so they block nothing.
+/// Reads the StatefulSet of a waiting pod. Its updates cannot deadlock, because each pod is stopped
+/// before its replacement is created.
 async fn of_set(server: &Server, workload: &Workload, pod: &RequestRead) -> Option<Update> {
     let namespace = pod.view.namespace.as_str();
     let sets: Api<StatefulSet> = Api::namespaced(server.client.clone(), namespace);
@@ -99,19 +102,19 @@ async fn of_set(server: &Server, workload: &Workload, pod: &RequestRead) -> Opti
     })
 }
 
-/// A Deployment or StatefulSet whose pods hold all slots of a limit.
+/// The rollout state of a Deployment or StatefulSet whose pods hold all slots of a limit.
 #[derive(Clone, Copy, Debug, Default)]
 struct Update {
-    /// Pods that it should have.
+    /// The desired number of pods.
     replicas: u64,
-    /// Pods that an update may add (maxSurge), and pods that may be missing meanwhile (maxUnavailable). `None` if the
-    /// Deployment stops all old pods first.
+    /// `maxSurge` and `maxUnavailable`, as pod counts. `None` for the `Recreate` strategy.
     rolling: Option<(u64, u64)>,
-    /// Pods of it that hold slots.
+    /// The number of its pods that hold slots.
     running: u64,
-    /// Whether these pods and the waiting one have the current template, so that no update is under way.
+    /// Whether the holders and the waiting pod all have the current template, so that no update is
+    /// in progress.
     is_same: bool,
-    /// Slots that each pod takes.
+    /// The slots requested per pod.
     each: u64,
 }
 
@@ -128,7 +131,7 @@ impl Update {
         let unavailable = share(unavailable, replicas, |all, of| {
             all.checked_div(of).unwrap_or(0)
         });
-        // As in Kubernetes: if an update may add no pod, at least one may be missing.
+        // As in Kubernetes: without surge, at least one pod may be unavailable.
         let unavailable = unavailable.max(u64::from(surge == 0));
         Some(Self {
             replicas,
@@ -137,12 +140,13 @@ impl Update {
         })
     }
 
-    /// Why the pods block each other, and the command that ends this. `None` if the update continues without help.
+    /// Describes the deadlock and the command that resolves it. Returns `None` if the update can
+    /// proceed unaided.
     fn remedy(&self, of: &Workload, namespace: &str, limit: &LimitKey) -> Option<String> {
         let slots = |pods: u64| match limit.kind {
             LimitKind::Lock => String::new(),
             LimitKind::Limit => format!(
-                ", or give the limit more slots: `{}`",
+                ", or add slots to the limit: `{}`",
                 set_slots(limit, pods.saturating_mul(self.each))
             ),
         };
@@ -150,7 +154,7 @@ impl Update {
             let (replicas, running) = (self.replicas, self.running);
             return (replicas > running).then(|| {
                 format!(
-                    "which has {replicas} replicas, and {running} of them fit: `kubectl scale {}/{} -n {namespace} --replicas={running}`{}",
+                    "which has {replicas} replicas but capacity for only {running}; scale it down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{}",
                     of.kind.to_lowercase(),
                     of.name,
                     slots(replicas)
@@ -158,7 +162,7 @@ impl Update {
             });
         }
         let (surge, unavailable) = self.rolling?;
-        // The Deployment stops an old pod only while more pods are available than it has to keep.
+        // The Deployment stops an old pod only while more than the minimum number are available.
         let kept = self.replicas.saturating_sub(unavailable);
         if self.running > kept {
             return None;
@@ -182,7 +186,7 @@ impl Update {
     }
 }
 
-/// Reads a number of pods, or a percentage of the replicas. The default is 25 %.
+/// Resolves a pod count or a percentage of `replicas`. Defaults to 25%.
 fn share(said: Option<&IntOrString>, replicas: u64, rounded: impl Fn(u64, u64) -> u64) -> u64 {
     let percent = match said {
         Some(IntOrString::Int(pods)) => return u64::try_from(*pods).unwrap_or(0),
@@ -198,7 +202,8 @@ mod tests {
 
     use super::*;
 
-    /// The advice if this many pods hold slots, all of the waiting pod's template (`is_same`) or of an earlier one.
+    /// Returns the advice when `running` pods hold slots, all with either the waiting pod's
+    /// template or an earlier one.
     fn said(replicas: u32, strategy: Value, running: u64, is_same: bool) -> Option<String> {
         let spec =
             json!({"replicas": replicas, "strategy": strategy, "selector": {}, "template": {}});
@@ -217,7 +222,7 @@ mod tests {
     fn each_deployment_gets_the_advice_that_helps() {
         let rolling = |surge: u32, unavailable: u32| json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}});
         for (replicas, strategy, running, is_same, expected) in [
-            // By default, a single replica may never be missing.
+            // With the default strategy, a single replica is never allowed to be unavailable.
             (
                 1,
                 json!({}),
@@ -239,7 +244,7 @@ mod tests {
                 false,
                 Some("`sluice set slots gpu 6 -n ns`"),
             ),
-            // The Deployment may stop an old pod, and does so.
+            // The Deployment is allowed to stop an old pod, so it makes progress.
             (3, rolling(0, 1), 3, false, None),
             (3, rolling(1, 1), 3, false, None),
             (
@@ -250,13 +255,13 @@ mod tests {
                 Some("maxSurge to 0 and maxUnavailable to 1 ("),
             ),
             (2, json!({"type": "Recreate"}), 1, false, None),
-            // There is no update, but more replicas than slots.
+            // No update is in progress, but there are more replicas than slots.
             (
                 3,
                 rolling(0, 1),
                 2,
                 true,
-                Some("--replicas=2`, or give the limit more slots: `sluice set slots gpu 6 -n ns`"),
+                Some("--replicas=2`, or add slots to the limit: `sluice set slots gpu 6 -n ns`"),
             ),
         ] {
             let said = said(replicas, strategy.clone(), running, is_same);

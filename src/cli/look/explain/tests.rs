@@ -1,4 +1,4 @@
-//! Tests of the answers of `sluice why`, with sample objects.
+//! Tests for the explanations of `sluice why`.
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::cli::look::waiting::Unseen;
 use crate::cli::samples::{self, limit, snapshot, waiting};
 
 impl Answer {
-    /// Fails unless the answer has this state and this reason, and its message contains `part`.
+    /// Asserts the state and the reason, and that the message contains `part`.
     #[track_caller]
     fn says(&self, state: &str, reason: &str, part: &str) {
         let said = &self.message;
@@ -18,7 +18,7 @@ impl Answer {
     }
 }
 
-/// The answer about the first of these pods.
+/// Explains the first of `pods`.
 fn said(objects: &[DynamicObject], pods: &[DynamicObject]) -> Answer {
     answer(&samples::pod(&pods[0]), &snapshot(objects, pods))
 }
@@ -27,7 +27,7 @@ fn slots(text: &str) -> Value {
     json!({"sluice.dev/slots": text})
 }
 
-/// A running pod whose gate is open.
+/// Returns a running, ungated pod.
 fn running(name: &str, annotations: Value) -> DynamicObject {
     let mut pod = waiting(name, 0, annotations);
     pod.data["spec"]["schedulingGates"] = json!([]);
@@ -36,7 +36,7 @@ fn running(name: &str, annotations: Value) -> DynamicObject {
     pod
 }
 
-/// The annotations of a pod that was granted one slot.
+/// Returns the annotations of a pod that was granted one slot.
 fn granted(key: &str, uid: &str) -> Value {
     let record = json!({"attempt": 0, "leases": [
         {"kind": "ConcurrencyLimit", "namespace": "team", "key": key, "uid": uid, "slots": 1, "token": 1}]});
@@ -118,7 +118,7 @@ fn the_gates_of_other_controllers_are_named() {
     pod.data["spec"]["schedulingGates"] = json!([
         {"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}, {"name": "kueue.x-k8s.io/topology"},
     ]);
-    let named = ". The others: kueue.x-k8s.io/admission, kueue.x-k8s.io/topology";
+    let named = ". Other gates: kueue.x-k8s.io/admission, kueue.x-k8s.io/topology";
     said(&[gpu], &[pod]).says("Waiting", "OtherGates", named);
 }
 
@@ -132,7 +132,7 @@ fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
     assert!(answer.message.starts_with("limit other/x may not be read"));
 }
 
-/// The time of these tests is ten minutes past ten.
+/// The current time in these tests is 10:10.
 #[test]
 fn a_controller_has_some_seconds_to_count_a_waiting_request() {
     let said_after = |minute: u32, count: i64| {
@@ -173,7 +173,7 @@ fn a_running_pod_shows_what_it_holds() {
     answer.says("Held", "SlotsGranted", "");
     assert_eq!(
         answer.message,
-        "it holds 1 slot of limit team/gpu since 2026-11-21T10:00:00Z, token 1"
+        "it has held 1 slot of limit team/gpu since 2026-11-21T10:00:00Z, token 1"
     );
     assert!(answer.limits[0].held);
 
@@ -185,7 +185,7 @@ fn a_running_pod_shows_what_it_holds() {
     answer.says("Held", "NotCounted", "an operator released its slots");
 
     let answer = said(&[], &[running("a", annotations)]);
-    answer.says("Held", "NotCounted", "does not exist any more");
+    answer.says("Held", "NotCounted", "no longer exists");
 
     let answer = said(&[gpu], &[running("past", slots("gpu"))]);
     answer.says("Held", "NotCounted", "the admission policies were missing");
@@ -198,15 +198,22 @@ fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
     let mut ended = running("a", slots("gpu"));
     ended.data["status"]["phase"] = "Failed".into();
     let answer = said(&[gpu], &[ended.clone()]);
-    answer.says("Ended", "AwaitingProof", "until its end is confirmed");
+    answer.says(
+        "Ended",
+        "AwaitingProof",
+        "until its termination is confirmed",
+    );
     let answer = said(&[], &[ended]);
-    assert_eq!(answer.message, "it has ended (Failed) and holds nothing");
+    assert_eq!(
+        answer.message,
+        "it has terminated (Failed) and holds nothing"
+    );
 
     let answer = said(&[], &[running("plain", json!({}))]);
     answer.says("NotOurs", "AsksForNothing", "");
 }
 
-/// The answer about a claim in a cluster with these objects.
+/// Explains a claim in a cluster that contains `objects`.
 fn said_of_claim(objects: &[DynamicObject], claim: DynamicObject) -> Answer {
     let read = claims::read(claim, None);
     let mut found = snapshot(objects, &[]);
@@ -253,7 +260,7 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     answer.says("Ended", "MaxHold", "");
     assert_eq!(
         answer.message,
-        "it has ended (Revoked): it was held too long; its slots of limit team/gpu stay taken until its holder must have noticed, 68 s at most"
+        "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in use until its holder is guaranteed to have noticed (at most 68 s)"
     );
 
     let denied = json!({"phase": "Denied", "reason": "LimitNotFound", "message": "limit team/x does not exist",
@@ -262,12 +269,13 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     answer.says("Ended", "LimitNotFound", "");
 }
 
-/// The controller's own message is used for problems that only a controller meets, and for limits that may not be read.
+/// The controller's message is used for causes that only the controller can observe, and for
+/// unreadable limits.
 #[test]
 fn the_message_of_the_controller_is_used_if_reading_is_not_enough() {
     let free = limit("gpu", json!({"slots": 1}), &[]);
     let pod = waiting("pod", 1, slots("gpu"));
-    let word = |reason: &str| (reason.to_owned(), "its own words".to_owned());
+    let word = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
     let told = |found: &Snapshot| {
         let answer = answer(&samples::pod(&pod), found);
         (answer.reason.into_owned(), answer.message)
@@ -315,14 +323,14 @@ fn pods_that_failed_or_fit_on_no_node_say_why() {
     late.data["status"] =
         json!({"phase": "Failed", "reason": "SlotTimeout", "message": "no slots within 9 s"});
     let mut found = snapshot(&[], std::slice::from_ref(&late));
-    // An event of the moment before it failed says less than its status.
+    // The pod's status is more specific than the event that preceded the failure.
     let event = ("SlotTimeout".to_owned(), "it waited too long".to_owned());
     found.heard.insert("uid-late".into(), event);
     let answer = answer(&samples::pod(&late), &found);
     assert_eq!(answer.reason, "SlotTimeout");
     assert_eq!(
         answer.message,
-        "it has ended (Failed) and holds nothing. SlotTimeout: no slots within 9 s"
+        "it has terminated (Failed) and holds nothing. SlotTimeout: no slots within 9 s"
     );
 
     let gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
@@ -334,6 +342,6 @@ fn pods_that_failed_or_fit_on_no_node_say_why() {
     assert!(
         answer
             .message
-            .ends_with("no node for it: 0/3 nodes are available")
+            .ends_with("the pod is unschedulable: 0/3 nodes are available")
     );
 }

@@ -1,4 +1,5 @@
-//! The sentence about one pod, claim or Job: what it waits for, what it holds, or why Sluice does not manage it. Pure.
+//! Determines the state, reason and message of one pod, claim or Job: waiting, holding, finished or
+//! unmanaged.
 
 use std::borrow::Cow;
 
@@ -12,20 +13,21 @@ use crate::ledger::{
     ReleasePolicy, Told, Uid,
 };
 
-/// Reasons of a pod or Job that gave up waiting: its timeout has passed, or a newer request has replaced it.
+/// The reasons for which a pod or Job stops waiting without a grant: it timed out, or a newer
+/// request replaced it.
 const GAVE_UP: [&str; 2] = ["SlotTimeout", "Superseded"];
 
-/// State, reason, message.
+/// A state, a reason and a message.
 pub(super) type Verdict = (&'static str, Cow<'static, str>, String);
 
-/// The state of a pod, claim or Job, with its reason and message.
+/// Returns the state, reason and message of a pod, claim or Job.
 pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     let view = &pod.view;
     let asks_nothing = !pod.asks && view.granted.is_none();
     if asks_nothing && view.is_gate_open() {
         let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".to_owned();
         if let Some(why) = &pod.unscheduled {
-            text.push_str(&format!("; the scheduler has found no node for it: {why}"));
+            text.push_str(&format!("; the pod is unschedulable: {why}"));
         }
         return ("NotOurs", "AsksForNothing".into(), text);
     }
@@ -42,7 +44,7 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         return (
             "Waiting",
             "NotManaged".into(),
-            "it is suspended and has no label sluice.dev/managed: \"true\", so its user has suspended it, or it is older than the installation of Sluice; resume it, or create it again"
+            "it is suspended but does not have the label sluice.dev/managed: \"true\", so it was either suspended by a user or created before Sluice was installed; resume or recreate it"
                 .to_owned(),
         );
     }
@@ -50,7 +52,7 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         return (
             "Waiting",
             "NotManaged".into(),
-            "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\", by which controllers find pods; one adds it when it starts, and every ten minutes"
+            "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" that controllers use to find pods; a controller adds the label at startup and every ten minutes"
                 .to_owned(),
         );
     }
@@ -61,7 +63,7 @@ fn waits(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     let mut told = told(snapshot, &pod.view.uid).unwrap_or_else(Told::just_come);
     if told.reason == "OtherGates" && !pod.other_gates.is_empty() {
         told.message = format!(
-            "{}. The others: {}",
+            "{}. Other gates: {}",
             told.message,
             pod.other_gates.join(", ")
         );
@@ -78,7 +80,7 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     let adopted = entries.iter().any(|it| it.2);
     if adopted {
         text.push(
-            "it was found running and does not fit: nothing more is granted there until it does"
+            "it was adopted while running and exceeds the capacity, so nothing more is granted there until it fits"
                 .to_owned(),
         );
     }
@@ -91,10 +93,10 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     for key in &lost {
         text.push(match snapshot.limits.get(*key) {
             _ if !snapshot.has_read(key) => {
-                format!("you may not read {key}, so it is unknown whether it is counted there")
+                format!("you do not have permission to read {key}, so it is unknown whether this holder is counted there")
             }
             None => format!(
-                "{key} does not exist any more; if it is created again, this holder is counted"
+                "{key} no longer exists; if it is recreated, this holder will be counted"
             ),
             Some(limit) if limit.released.contains(&pod.view.uid) => {
                 format!("an operator released its slots of {key} (sluice.dev/release)")
@@ -107,7 +109,7 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
                 format!("{key} does not count it, and will not: {why}")
             }
             Some(_) => format!(
-                "{key} does not count it yet; a controller counts such holders within ten minutes"
+                "{key} does not count it yet; a controller will count it within ten minutes"
             ),
         });
     }
@@ -130,7 +132,7 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         return (
             "Held",
             "LimitIgnored".into(),
-            "it holds nothing: the limits and locks that it names did not exist when it started (sluice.dev/if-missing: Ignore)"
+            "it holds nothing: the limits and locks that it requests did not exist when it started (sluice.dev/if-missing: Ignore)"
                 .to_owned(),
         );
     }
@@ -139,15 +141,14 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     }
     if view.job.is_some_and(|job| job.suspended) {
         text.push(
-            "it was suspended after it had started, and keeps its slots until it has ended"
-                .to_owned(),
+            "it was suspended after it started, and keeps its slots until it finishes".to_owned(),
         );
     }
     if view.job.is_some_and(|job| job.lacks_pods) {
         text.push(NO_PODS.to_owned());
     }
     if let Some(why) = &pod.unscheduled {
-        text.push(format!("the scheduler has found no node for it: {why}"));
+        text.push(format!("the pod is unschedulable: {why}"));
     }
     let reason = match (adopted, lost.is_empty()) {
         (true, _) => "Adopted",
@@ -157,13 +158,13 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     ("Held", reason.into(), text.join("; "))
 }
 
-/// Says that no controller serves a namespace, if that is known.
+/// Returns the warning for a namespace that is known to be unserved.
 fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
     let is_unserved = snapshot.controllers.of(namespace) == Pulse::Unserved;
     is_unserved.then(|| no_service(namespace))
 }
 
-/// The message about a pod that runs without a grant. It says whether the pod will ever be counted.
+/// Describes a pod that is running without a grant, including whether it will ever be counted.
 fn uncounted(pod: &RequestRead, snapshot: &Snapshot) -> String {
     const PAST: &str = "it did not wait for its slots, because it was created while the admission policies were missing, or its gate was removed manually";
     let uid = &pod.view.uid;
@@ -172,30 +173,30 @@ fn uncounted(pod: &RequestRead, snapshot: &Snapshot) -> String {
     }
     if let Some(hidden) = hidden(snapshot, uid) {
         return format!(
-            "{PAST}. You may not read {hidden}, so it is unknown whether it is counted there"
+            "{PAST}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
         );
     }
     let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(
-            "{PAST}. There is nothing to count: what is taken for a rate has no holder, and a disabled limit counts none"
+            "{PAST}. There is nothing to count: rate limits and disabled limits do not track holders"
         ),
         (false, None) => format!(
-            "{PAST}. It is not counted yet: the controller finds such pods when it starts, and every ten minutes"
+            "{PAST}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
         ),
         (true, Some(why)) => format!("{PAST}. It is not counted, and will not be: {why}"),
         (false, Some(why)) => {
             let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
             let soon = soon.join(", ");
             format!(
-                "{PAST}. A controller counts it in {soon} within ten minutes, but not everywhere: {why}"
+                "{PAST}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
             )
         }
     }
 }
 
-/// A claim that its holder has released, or that no limit counts.
+/// Describes a granted claim that its holder has released, or that no limit counts.
 fn held_by_claim(claim: &ClaimView, holds: &str) -> Verdict {
     match (claim.release, holds.is_empty()) {
         (true, true) => (
@@ -211,17 +212,17 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> Verdict {
         (false, _) => (
             "Held",
             "NotCounted".into(),
-            "it was granted, but is not counted yet. A controller counts such claims when it starts, and every ten minutes"
+            "it was granted but is not counted yet. A controller counts such claims at startup and every ten minutes"
                 .to_owned(),
         ),
     }
 }
 
-/// A claim that has ended: the message in its status, and its slots that stay taken for a while.
+/// Describes a finished claim: its status message, and any slots that are still lingering.
 fn ended_claim(read: &RequestRead, snapshot: &Snapshot) -> Verdict {
     let (reason, message) = read.said.clone().unwrap_or_default();
     let reason = Some(reason).filter(|it| !it.is_empty());
-    let mut text = format!("it has ended ({})", read.phase);
+    let mut text = format!("it has finished ({})", read.phase);
     if !message.is_empty() {
         text.push_str(&format!(": {message}"));
     }
@@ -232,10 +233,10 @@ fn ended_claim(read: &RequestRead, snapshot: &Snapshot) -> Verdict {
     if !kept.is_empty() {
         let terms = read.view.claim.as_ref().and_then(|claim| claim.terms);
         let most = terms.map_or_else(String::new, |terms| {
-            format!(", {} s at most", terms.linger().0 / 1_000)
+            format!(" (at most {} s)", terms.linger().0 / 1_000)
         });
         text.push_str(&format!(
-            "; its slots of {} stay taken until its holder must have noticed{most}",
+            "; its slots of {} remain in use until its holder is guaranteed to have noticed{most}",
             kept.join(", ")
         ));
     }
@@ -248,11 +249,11 @@ fn holds(key: &LimitKey, lease: &Lease) -> String {
         Amount::Slots(slots) | Amount::Rate(slots) => {
             format!("{} of {key}", words::counted(slots, "slot"))
         }
-        Amount::Shared => format!("{key}, shared"),
-        Amount::Exclusive => format!("{key} alone"),
+        Amount::Shared => format!("{key} in shared mode"),
+        Amount::Exclusive => format!("{key} exclusively"),
     };
     let since = words::time(lease.granted_at);
-    format!("it holds {what} since {since}, token {}", lease.token.0)
+    format!("it has held {what} since {since}, token {}", lease.token.0)
 }
 
 fn is_disabled(limit: &LimitObject) -> bool {
@@ -269,9 +270,9 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
             let confirmed =
                 matches!(&limit.spec, Parsed::Read(spec) if spec.release == ReleasePolicy::Confirmed);
             let how = if confirmed {
-                "until its end is confirmed (releasePolicy: Confirmed)"
+                "until its termination is confirmed (releasePolicy: Confirmed)"
             } else {
-                "for settleSeconds, because the end of the pod could not be confirmed"
+                "for settleSeconds, because the pod's termination could not be confirmed"
             };
             format!("{} keeps its slots {how}", limit.key)
         })
@@ -279,17 +280,17 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     if kept.is_empty() {
         let mut text = match hidden(snapshot, &pod.view.uid) {
             Some(limit) => format!(
-                "it has ended ({phase}). You may not read {limit}, so it is unknown whether its slots are free"
+                "it has terminated ({phase}). You do not have permission to read {limit}, so it is unknown whether its slots are free"
             ),
-            None => format!("it has ended ({phase}) and holds nothing"),
+            None => format!("it has terminated ({phase}) and holds nothing"),
         };
         let mut reason = "Ended";
         let heard = snapshot.heard.get(&pod.view.uid);
         let heard = heard.filter(|it| GAVE_UP.contains(&it.0.as_str()));
         let said = match pod.view.kind() {
-            // Its status does not say for certain why it gave up.
+            // A Job's status does not reliably show why it stopped waiting.
             HolderKind::Job => heard.or(pod.said.as_ref()),
-            // Its status says more than the event.
+            // The status is more specific than the event.
             HolderKind::Pod | HolderKind::Claim => pod.said.as_ref().or(heard),
         };
         if let Some((word, why)) = said {
@@ -298,11 +299,11 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         }
         return ("Ended", reason.into(), text);
     }
-    let text = format!("it has ended ({phase}); {}", kept.join("; "));
+    let text = format!("it has terminated ({phase}); {}", kept.join("; "));
     ("Ended", super::holders::AWAITING_PROOF.into(), text)
 }
 
-/// Every lease of a holder. The flag says whether a lease is in the list `adopted` of a status.
+/// Returns all leases of a holder. The flag is true for leases in `status.adopted`.
 pub(super) fn entries<'a>(
     snapshot: &'a Snapshot,
     uid: &Uid,
