@@ -1,7 +1,7 @@
-//! Carries out the actions that requests return ([`Action`]). This is the only place where a request's decision
-//! changes limits and queues.
+//! Applies the [`Action`]s that requests return.
 //!
-//! This module decides only what has to be looked at again after an action.
+//! This is the only place where a request's decision changes limits and queues. The module itself
+//! decides only which objects to enqueue after each action.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ impl Ledger {
                 self.context.limits.at(&key).settle_until(uid, at);
                 self.work.write(&key);
             }
-            Action::Move(place) => self.move_to(uid, place),
+            Action::Move(state) => self.move_to(uid, state),
             Action::Start(shape) => {
                 self.move_in_queue(uid, Place::Granting(shape));
             }
@@ -108,7 +108,7 @@ impl Ledger {
         }
     }
 
-    /// A pod was granted its slots: its service has them again.
+    /// Uses up the replacement credit of a service after one of its pods was granted slots.
     fn note_replaced(&mut self, uid: &Uid) {
         let Some(request) = self.requests.get(uid) else {
             return;
@@ -120,7 +120,7 @@ impl Ledger {
         }
     }
 
-    /// Queues a lease. The caller has to mark the limit.
+    /// Queues a lease. The caller must enqueue the limit.
     pub(super) fn take(&mut self, uid: &Uid, key: &LimitKey, lease: NewLease) {
         let runs_with = lease.runs_with.filter(|_| !lease.is_doubtful);
         self.context.limits.at(key).take(uid.clone(), lease);
@@ -128,7 +128,8 @@ impl Ledger {
             return;
         };
         self.stats.adoptions = self.stats.adoptions.saturating_add(1);
-        // A token too far ahead of the server's clock is no evidence: the holder is counted without it.
+        // A token too far ahead of the server's clock is implausible, so the holder is counted
+        // without it.
         if token.believed(self.context.latest) != token {
             self.stats.tokens_disbelieved = self.stats.tokens_disbelieved.saturating_add(1);
             self.tell_limit(key, Notice::TokenDisbelieved(key.clone(), token));
@@ -175,7 +176,7 @@ impl Ledger {
         self.tell_limit(key, news);
     }
 
-    /// Resolves a request again if what it asks for may have changed, and moves it to its place in the queues.
+    /// Re-resolves a request if its resolution may be stale, and updates its queue state.
     pub(super) fn place(&mut self, uid: &Uid) {
         let Some(request) = self.requests.get_mut(uid) else {
             return;
@@ -188,7 +189,7 @@ impl Ledger {
         for (family, worker) in workers {
             self.want_worker(&family, &worker);
         }
-        let place = match shape {
+        let state = match shape {
             Ok(shape) => {
                 let id = self.context.queues.open(shape);
                 let request = self.requests.get(uid);
@@ -196,32 +197,34 @@ impl Ledger {
             }
             Err(cause) => Place::Unresolvable(cause),
         };
-        self.move_to(uid, place);
+        self.move_to(uid, state);
     }
 
-    /// Moves a request to another place, and marks the limits that it leaves and joins.
-    pub(super) fn move_to(&mut self, uid: &Uid, place: Place) {
-        let (joined, goes) = (place.shape(), place == Place::NotWaiting);
-        let Some(old) = self.move_in_queue(uid, place) else {
+    /// Changes the queue state of a request, and enqueues the limits whose queues it leaves or
+    /// joins.
+    pub(super) fn move_to(&mut self, uid: &Uid, state: Place) {
+        let (joined, goes) = (state.shape(), state == Place::NotWaiting);
+        let Some(old) = self.move_in_queue(uid, state) else {
             return;
         };
         let ends = goes && matches!(old, Place::Granting(_));
-        // A request that leaves may have reserved slots for which others wait. A request that joins may be granted
-        // now.
+        // A departing request may have reserved slots that others are waiting for. An arriving
+        // request may be grantable now.
         let joined = joined.filter(|id| Some(*id) != old.shape());
         for id in old.shape().into_iter().chain(joined) {
             let Some(shape) = self.context.queues.shape(id) else {
                 continue;
             };
             for key in shape.demand.keys() {
-                // Nothing changes for a limit when a grant is complete: the request did not block others, its lease
-                // is written, and only a worker's limit is deleted when no request needs it.
+                // A completed grant changes nothing for a limit: the request was not blocking
+                // others, its lease is already written, and only worker limits are deleted when no
+                // request needs them.
                 let limit = self.context.limits.existing(key);
                 if ends && limit.is_some_and(|it| !it.is_of_worker() && !it.has_queued(uid)) {
                     continue;
                 }
                 self.work.limit(key);
-                // A worker's limit that was deleted while no request waited for it is needed again.
+                // A worker limit that was deleted while idle may be needed again.
                 if let Some((family, _)) = self.context.limits.family_above(key) {
                     self.work.write(&family);
                 }
@@ -229,20 +232,21 @@ impl Ledger {
         }
     }
 
-    /// Moves a request to another place, and marks nothing. Returns the place that it has left, whose queue still
-    /// exists. `None`: it was at the new place already.
-    pub(super) fn move_in_queue(&mut self, uid: &Uid, place: Place) -> Option<Place> {
+    /// Changes the queue state of a request without enqueuing any work.
+    ///
+    /// Returns the previous state, whose queue still exists, or `None` if the state is unchanged.
+    pub(super) fn move_in_queue(&mut self, uid: &Uid, state: Place) -> Option<Place> {
         let request = self.requests.get_mut(uid)?;
-        if *request.place() == place {
+        if *request.place() == state {
             return None;
         }
-        self.context.queues.enter(&place);
-        let old = request.set_place(place);
+        self.context.queues.enter(&state);
+        let old = request.set_place(state);
         self.context.queues.leave(&old);
         Some(old)
     }
 
-    /// Updates the index of the requests that name each limit.
+    /// Updates the index from each limit to the requests that name it.
     fn index_references(&mut self, uid: &Uid, named: BTreeSet<LimitKey>) {
         let Some(request) = self.requests.get_mut(uid) else {
             return;
@@ -254,7 +258,7 @@ impl Ledger {
         for key in old.difference(&named) {
             if let Some(limit) = self.context.limits.get_mut(key) {
                 limit.set_named_by(uid, false);
-                // Slots are kept for a doubtful holder only while it names the limit.
+                // Slots are reserved for an unconfirmed holder only while it names the limit.
                 if limit.is_doubtful(uid) {
                     limit.cancel(uid);
                     self.work.limit(key);
@@ -285,7 +289,7 @@ impl Ledger {
         })));
     }
 
-    /// Asks whether a node is out of service, once for all requests that need to know.
+    /// Checks whether a node is out of service, with one read shared by all requests on that node.
     fn ask_about(&mut self, node: Name) {
         let now = self.context.now.tick;
         self.nodes_asked
@@ -296,7 +300,7 @@ impl Ledger {
         }
     }
 
-    /// Takes a request out of memory.
+    /// Removes a request from memory.
     pub(super) fn drop_request(&mut self, uid: &Uid) {
         self.context.newest.forget(uid);
         if let Some(request) = self.requests.remove(uid) {
@@ -305,7 +309,8 @@ impl Ledger {
         }
     }
 
-    /// Forgets a request that holds nothing and can get nothing, and removes it from all indexes.
+    /// Removes a finished request, which holds no slots and can no longer be granted, from memory
+    /// and from all indexes.
     pub(super) fn forget(&mut self, uid: &Uid) {
         self.move_to(uid, Place::NotWaiting);
         self.free_recount(uid);
@@ -316,7 +321,7 @@ impl Ledger {
     }
 }
 
-/// How an event names a holder.
+/// Formats a holder's name for use in events.
 fn name_of(view: &RequestView) -> String {
     let kind = view.kind().word();
     format!("{kind} {}/{} ({})", view.namespace, view.name, view.uid)

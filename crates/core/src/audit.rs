@@ -1,9 +1,9 @@
-//! An independent look at the ledger: recounts everything from what is durable and compares.
+//! Consistency checks that recompute the ledger's derived state from its durable state.
 //!
-//! The audit shares no code with the decisions, so that it does not repeat their mistakes. Each part checks itself
-//! (`limit/audit.rs`, `request/audit.rs`), and this file compares the parts with each other. The audit runs after
-//! every step of a ledger test (less often with many requests), and in debug builds of the controller after every
-//! eighth batch of news.
+//! The audit shares no code with the decision logic, so that it cannot repeat the same mistakes.
+//! Each layer checks itself (`limit/audit.rs`, `request/audit.rs`), and this module checks the
+//! layers against each other. The audit runs after every step of a ledger test (less often with
+//! many requests), and after every eighth batch of updates in debug builds of the controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,26 +11,30 @@ use super::Ledger;
 use super::data::{LimitKey, Uid};
 use super::limit::Violation;
 
-/// Something that must never be true.
+/// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// Number of the invariant in docs/internals/design.md section 5.2; 0 for internal bookkeeping.
+    /// The number of the invariant in docs/internals/design.md, section 5.2, or 0 for internal
+    /// bookkeeping.
     pub invariant: u8,
-    /// What was found, and about which object.
+    /// A description of the violation that names the affected object.
     pub what: String,
 }
 
-/// Everything that is wrong with a ledger. Empty if all is right.
+/// Returns all invariant violations in `ledger`.
 pub fn audit(ledger: &Ledger) -> Vec<Finding> {
     let limits = ledger.context.limits.iter();
     let mut found: Vec<Violation> = limits.flat_map(|(_, limit)| limit.audit()).collect();
     for (uid, request) in &ledger.requests {
-        // A marked request was not looked at yet, so its state may be old.
+        // An enqueued request has not been reconciled yet, so its state may be stale.
         if !ledger.work.has_request(uid) {
             found.extend(request.audit(&ledger.context));
         }
         if !ledger.context.queues.contains(request.place()) {
-            found.push((0, format!("{uid} thinks that it is queued and is not")));
+            found.push((
+                0,
+                format!("{uid} is marked as queued but is missing from its queue"),
+            ));
         }
     }
     indexes(ledger, &mut found);
@@ -38,7 +42,8 @@ pub fn audit(ledger: &Ledger) -> Vec<Finding> {
     found.into_iter().map(finding).collect()
 }
 
-/// Requests know their leases, and every lease belongs to a request.
+/// Checks that each request indexes exactly its own leases, and that every lease belongs to a
+/// request.
 fn indexes(ledger: &Ledger, found: &mut Vec<Violation>) {
     let mut holders: BTreeMap<&Uid, BTreeSet<&LimitKey>> = BTreeMap::new();
     for (key, limit) in ledger.context.limits.iter() {
@@ -52,11 +57,11 @@ fn indexes(ledger: &Ledger, found: &mut Vec<Violation>) {
             let indexed = request.held();
             found.push((
                 0,
-                format!("{uid} holds {held:?}, is indexed with {indexed:?}"),
+                format!("{uid} holds {held:?}, but its index lists {indexed:?}"),
             ));
         }
     }
     for (uid, held) in holders {
-        found.push((0, format!("{uid} holds {held:?} and is not known")));
+        found.push((0, format!("unknown request {uid} holds {held:?}")));
     }
 }

@@ -1,9 +1,9 @@
-//! Families: one limit for each worker (docs/internals/design.md, section 6).
+//! Limit families, which have one limit per worker (docs/internals/design.md, section 6).
 //!
-//! A worker first gets a place in the family's status, by compare-and-swap, so that `maxWorkers` holds for all
-//! controllers together. Then its limit is created, and its spec is kept in line with the family's. The limit is
-//! deleted when it has been idle (`limit/worker.rs`). Apart from that, a worker's limit is a limit like any other: it
-//! is recounted, grants and is counted by the same code.
+//! A worker is first registered in the family's status by compare-and-swap, so that `maxWorkers`
+//! holds across all controllers. Its limit is then created, kept in sync with the family's spec,
+//! and deleted once idle (`limit/worker.rs`). In every other respect a worker limit is an ordinary
+//! limit: it shares the code for recounts, grants and accounting.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use super::data::{Effect, FamilyRef, LimitKey, Name, Span, Uid};
 use super::limit::{Chore, Doubt, WorkerWants, worker_spec};
 use super::timers::Timer;
 
-/// How long the idle limit of a worker stays when its family is gone.
+/// Idle timeout of a worker limit whose family no longer exists.
 const ORPHAN_IDLE: Span = Span::seconds(600);
 
 impl Ledger {
-    /// A request needs the limit of this worker.
+    /// Records that a request needs the limit of this worker.
     pub(super) fn want_worker(&mut self, family: &LimitKey, worker: &Name) {
         let limit = self.context.limits.get_mut(family);
         if limit.is_some_and(|limit| limit.want_worker(worker)) {
@@ -24,7 +24,8 @@ impl Ledger {
         }
     }
 
-    /// Marks a limit that has changed, and the family of a worker's limit, whose status may change with it.
+    /// Enqueues a changed limit. For a worker limit, also enqueues the family, whose status may
+    /// change with it.
     pub(super) fn look_at_limit(&mut self, key: &LimitKey) {
         self.work.limit(key);
         if let Some((family, _)) = self.context.limits.family_above(key) {
@@ -32,7 +33,8 @@ impl Ledger {
         }
     }
 
-    /// The family has changed, so holders of its workers' slots may count in another limit now.
+    /// Enqueues the holders of a family's worker limits, which may count against a different limit
+    /// after the family has changed.
     pub(super) fn look_at_workers_holders(&mut self, family: &LimitKey) {
         let workers = self.context.limits.workers(family);
         let holders = workers.flat_map(|(_, limit)| limit.holders().cloned());
@@ -40,14 +42,15 @@ impl Ledger {
         self.work.requests(holders);
     }
 
-    /// The workers that a family's status should name: those that have a place and still need it, then new ones.
-    /// `None`: it is no family.
+    /// Returns the workers to list in a family's status, or `None` if the limit is not a family.
+    ///
+    /// Registered workers that are still needed take precedence over new ones.
     pub(super) fn workers_of(&self, key: &LimitKey) -> Option<BTreeSet<Name>> {
         let limit = self.context.limits.get(key)?;
         let family = limit.spec()?.family.as_ref()?;
         let mut workers = limit.status()?.workers.clone();
-        // A cache may lag, so a place is given up only when a live read has shown that the worker's limit does not
-        // exist.
+        // The cache may lag, so a worker is unregistered only after a live read has confirmed that
+        // its limit does not exist.
         workers.retain(|worker| {
             let key = key.child(worker);
             let limit = self.context.limits.get(&key);
@@ -64,13 +67,14 @@ impl Ledger {
         Some(workers)
     }
 
-    /// A worker's limit may exist, or requests wait for it.
+    /// Returns `true` if the worker limit may exist or requests are waiting for it.
     fn is_worker_needed(&self, key: &LimitKey) -> bool {
         let limit = self.context.limits.get(key);
         limit.is_some_and(|limit| limit.may_exist()) || self.context.queues.is_wanted(key)
     }
 
-    /// Creates the missing limits of workers that have a place, and corrects specs that differ from the family's.
+    /// Creates missing limits for registered workers, and updates specs that have drifted from the
+    /// family's.
     pub(super) fn keep_workers(&mut self, key: &LimitKey) {
         self.drop_unwanted_workers(key);
         let Some(limit) = self.context.limits.get(key) else {
@@ -115,7 +119,7 @@ impl Ledger {
             return;
         };
         for worker in limit.workers_wanted().clone() {
-            // A request that is being aborted is in no queue for a moment, and comes back.
+            // A request that is being aborted leaves its queue briefly, but still names the limit.
             let place = key.child(&worker);
             let limit = self.context.limits.get(&place);
             let named = limit.is_some_and(|limit| !limit.named_by().is_empty());
@@ -129,7 +133,8 @@ impl Ledger {
         }
     }
 
-    /// A worker's limit without holders and waiting requests is deleted after its family's idle time.
+    /// Deletes a worker limit that has had no holders or waiting requests for its family's idle
+    /// timeout.
     pub(super) fn delete_if_idle(&mut self, key: &LimitKey) {
         let limits = &self.context.limits;
         let family = key.parent().and_then(|(family, _)| limits.family(&family));
@@ -159,7 +164,7 @@ impl Ledger {
         }
     }
 
-    /// A family was set aside, or that has ended. The same then applies to the limits of its workers.
+    /// Propagates the start or end of a family's manual quarantine to its worker limits.
     pub(super) fn pass_on_quarantine(&mut self, family: &LimitKey) {
         let workers = self.context.limits.workers(family);
         let keys: Vec<LimitKey> = workers.map(|(key, _)| key.clone()).collect();

@@ -1,61 +1,55 @@
-//! The pure core: everything about slots, order, leases, tokens and recovery is decided here and only
-//! here. **Start reading in this file.**
+//! The sans-IO core of Sluice, which makes every decision about slots, ordering, leases, tokens and
+//! recovery.
 //!
-//! [`Ledger`] is a synchronous state machine in the manner of quinn-proto. Its caller does all IO: it reports each
-//! event to [`Ledger::handle`], calls [`Ledger::poll_effect`] and carries out each effect until that returns `None`,
-//! and then sleeps until [`Ledger::poll_deadline`] or the next event. All other methods are getters. The caller also
-//! passes in the time, which never goes back.
+//! [`Ledger`] is a synchronous state machine in the style of quinn-proto. The caller performs all
+//! IO and supplies a monotonic time. It drives the ledger in a loop:
 //!
-//! # Parts
+//! 1. Pass each event to [`Ledger::handle`].
+//! 2. Call [`Ledger::poll_effect`] and execute each effect, until it returns `None`.
+//! 3. Sleep until [`Ledger::poll_deadline`] or the next event.
 //!
-//! Each part owns its state, and uses only the parts above it in this table. This file and the files beside it are
-//! the router: they pass each event to the part that it concerns, and carry out the actions that requests return.
+//! All other methods are getters.
 //!
-//! | folder | what it is |
+//! # Layers
+//!
+//! Each layer owns its state and depends only on the layers below it. **Start reading in
+//! `ledger/mod.rs`.**
+//!
+//! | module | responsibility |
 //! |---|---|
-//! | `data` | the input and output of the ledger, as plain values; all bounds, by name |
-//! | `messages` | all texts that users read |
-//! | `limit` | one limit or lock: its durable status, its queued changes, and the write under way. It never sees a request |
-//! | `queue` | which request is next |
-//! | `request` | one pod, claim or Job. It reads the other parts, and returns a list of actions |
+//! | `ledger` | [`Ledger`]: handles commands, runs the work queue and returns effects |
+//! | `request` | one pod, claim or Job; reads the lower layers and returns a list of actions |
+//! | `queue` | grant order |
+//! | `limit` | one limit or lock: its durable status, queued changes and in-flight write |
+//! | `messages` | all user-facing text |
+//! | `data` | the ledger's inputs and outputs as plain values, and all named bounds |
 //!
-//! Events are handled in one direction. An event marks limits and requests for review ([`work`]). The router then
-//! reviews each of them in its current state. A request returns actions ([`actions`]), the actions change limits, and
-//! a limit returns its next status.
+//! The ledger does not use [`server`], which models the API server's response to each write for
+//! in-memory servers. `testing` is the harness for tests, the simulation and the benchmark.
 //!
-//! The rest of the router:
+//! # Purity
 //!
-//! | file | what it does |
-//! |---|---|
-//! | `limit_news`, `request_news` | take in new versions of limits and of requests |
-//! | `status_writes` | asks a limit for its next status |
-//! | `recount` | counts the running holders of a new limit before that limit grants anything |
-//! | `recall` | asks programs to give back slots that other requests wait for |
-//! | `family` | decides which workers of a family have a limit of their own |
-//! | `only_latest` | finds waiting requests that a newer request replaces |
-//! | `term` | says whether anything may be decided at all |
-//! | `memory`, `notices`, `write_pacing`, `loop_guard` | bound memory, events, writes and work |
-//! | `questions`, `audit` | read everything and change nothing |
+//! The core uses only `std` and its own modules: no IO, clock, async, randomness, hash-ordered
+//! iteration or Kubernetes types. The lints below deny such calls, and a test compiles this folder
+//! without any dependency. `handle` cannot fail: an invalid object is quarantined with a cause, and
+//! all other objects proceed.
 //!
-//! The ledger does not use `server`: that file models how an API server answers each write, for servers in memory.
+//! # Protocol
 //!
-//! # What it never does
+//! Record the leases before opening the gate, and confirm that a holder has terminated before
+//! freeing its slots (docs/internals/design.md, section 5).
 //!
-//! No IO, no clock, no async, no randomness, no hash-ordered iteration, no Kubernetes types: only `std` and its own
-//! modules. The lints below deny such calls, and a test compiles this folder alone, without any dependency. `handle`
-//! never fails: an object that cannot be understood is set aside with a cause, and everything else goes on.
+//! - A holder is notified of its grant only once its lease is durable in the status of every limit
+//!   it takes from.
+//! - A lease is removed only on stable evidence: the holder has terminated, or its attempt was
+//!   raised while its gate was still closed.
+//! - Every status write is conditional on the version it was computed from.
 //!
-//! # The protocol
+//! # Testing
 //!
-//! Record the leases before you open the gate, and confirm the end of a holder before you free its slots
-//! (docs/internals/design.md, section 5). Before a holder is told of its grant, its lease is durable in the status of
-//! every limit that it takes from. A lease leaves a status only on stable evidence: either the holder has ended, or
-//! its attempt was raised while its gate was still closed. Every status write is conditional on the version that it
-//! was computed from.
-//!
-//! **How it is tested.** Unit tests beside the rules; golden stories in `tests/scenarios`; random
-//! histories against a modelled API server with faults at every request, each state judged by
-//! [`audit`] and by the project's judge, which reads only the server's log (`testing`).
+//! Besides unit tests and the golden scenarios in `tests/scenarios`, random histories run against a
+//! modelled API server that can inject a fault into any request. Each state is checked by [`audit`]
+//! and by the history checker, which reads only the server's log.
 #![deny(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -135,12 +129,12 @@ pub use messages::{
 };
 pub use questions::{LimitSummary, RequestState, Trouble, Wait, Waiter};
 
-/// The name that [`OpenGate`] had.
-#[deprecated(note = "it is called `OpenGate`")]
+/// The previous name of [`OpenGate`].
+#[deprecated(note = "renamed to `OpenGate`")]
 pub type Reveal = OpenGate;
 
-/// The name that [`Trouble`] had.
-#[deprecated(note = "it is called `Trouble`")]
+/// The previous name of [`BlockedRequests`].
+#[deprecated(note = "renamed to `BlockedRequests`")]
 pub type Stuck = Trouble;
 
 use limit::Limits;
@@ -157,33 +151,35 @@ use timers::Timer;
 use work::Work;
 use write_pacing::Turns;
 
-/// The state machine. See the module documentation for how to drive it.
+/// The state machine that decides which requests get slots. See the [crate documentation](crate)
+/// for how to drive it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ledger {
     options: Options,
-    /// Whether it may decide.
+    /// Whether this process is the leader, and in which epoch.
     term: Term,
-    /// Limits, queues and the time: requests base their decisions on these.
+    /// The limits, queues and time on which requests base their decisions.
     context: Context,
-    /// All known requests, and holders of which only a lease is known. Boxed, because a map moves its values.
+    /// All tracked requests, including holders known only through a lease. Boxed, because a
+    /// `BTreeMap` moves its values.
     requests: BTreeMap<Uid, Box<Request>>,
-    /// Limits and requests that are to be reviewed, and effects for the caller.
+    /// Limits and requests to reconcile, and effects for the caller.
     work: Work,
     looks: Looks,
     /// Live reads of requests.
     reads: Reads,
     recounts: Recounts,
-    /// How much memory the requests of each namespace take.
+    /// The memory used by the requests of each namespace.
     tenants: Tenants,
     notices: Notices,
     turns: Turns,
-    /// Admission policies that are not in force, where that is known.
+    /// Admission policies that are not in force, if known.
     guards_missing: Option<Arc<str>>,
-    /// What the CRDs of the server lack, where that is known.
+    /// Features missing from the installed CRDs, if known.
     crds_lacking: Option<Arc<str>>,
-    /// Nodes that were asked about, and when.
+    /// When each recently checked node was read.
     nodes_asked: BTreeMap<Name, Tick>,
-    /// Status writes so far.
+    /// The number of status writes so far.
     writes: u64,
     stats: Stats,
     /// Scratch buffer for actions, reused to save allocations.
@@ -191,7 +187,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// An empty ledger: it decides nothing until [`Command::Lead`].
+    /// Creates an empty ledger, which makes no decisions until it receives [`Command::Lead`].
     pub fn new(options: Options) -> Self {
         Self {
             term: Term::default(),
@@ -224,7 +220,8 @@ impl Ledger {
         }
     }
 
-    /// Tells the ledger what happened. If `now.tick` is earlier than in a previous call, the previous tick counts.
+    /// Handles an event. If `now.tick` is earlier than in a previous call, the previous tick is
+    /// used.
     pub fn handle(&mut self, now: Now, command: Command) {
         self.advance(now);
         match command {
@@ -273,8 +270,8 @@ impl Ledger {
         self.fire_timers();
     }
 
-    /// The next effect that the caller has to carry out. `None`: there is nothing to do until the next event or
-    /// deadline.
+    /// Returns the next effect for the caller to execute, or `None` if there is nothing to do until
+    /// the next event or deadline.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if self.epoch().is_none() {
             self.follow();
@@ -304,12 +301,13 @@ impl Ledger {
         }
     }
 
-    /// When to call `handle` again if no event comes before.
+    /// Returns when to call [`handle`](Self::handle) again if no event arrives first.
     pub fn poll_deadline(&self) -> Option<Tick> {
         self.epoch().and_then(|_| self.work.next_wake())
     }
 
-    /// All counts so far. The lists in them are emptied, so each entry is returned once.
+    /// Returns the cumulative counters. The sample lists are drained, so each entry is returned
+    /// once.
     pub fn take_stats(&mut self) -> Stats {
         let stats = self.stats.clone();
         self.stats.waits.clear();
@@ -329,7 +327,7 @@ impl Ledger {
         let follows = self.epoch().is_none();
         while let Some(timer) = self.work.due(self.context.now.tick) {
             if follows {
-                // A follower drops its timers. They are set again when it leads.
+                // A follower drops its timers. They are set again when it becomes the leader.
                 continue;
             }
             match timer {
@@ -343,7 +341,7 @@ impl Ledger {
         }
     }
 
-    /// Reviews a request in its current state: first what it asks for, then what is to be done.
+    /// Reconciles a request: resolves the limits it names, then decides its next step.
     fn review(&mut self, uid: &Uid) {
         self.place(uid);
         self.ask(uid, Request::review);
@@ -351,7 +349,7 @@ impl Ledger {
         self.note_kept(uid);
     }
 
-    /// Lets a request decide, and carries out the actions that it returns.
+    /// Calls `decide` on a request and applies the resulting actions.
     fn ask(&mut self, uid: &Uid, look: impl FnOnce(&mut Request, &Context, &mut Actions)) {
         let mut actions = std::mem::take(&mut self.actions);
         if let Some(request) = self.requests.get_mut(uid) {
@@ -363,7 +361,7 @@ impl Ledger {
         self.actions = actions;
     }
 
-    /// Starts every grant that is possible now, among all requests that a change in these limits can affect.
+    /// Starts every possible grant among the requests that a change in `limits` can affect.
     fn grant(&mut self, limits: &BTreeSet<LimitKey>) {
         let concerned = self.context.queues.connected(limits);
         let mut pass = Pass::new(&concerned, &self.context);
@@ -400,8 +398,8 @@ impl Ledger {
         for (key, at) in pass.wakes() {
             self.work.wake(at, Timer::Level(key));
         }
-        // A waiting request counts in the status of one limit: the one that it waits for. That may be another limit
-        // now.
+        // A waiting request is counted in the status of only the limit that blocks it, which may
+        // have changed.
         for id in concerned {
             let limit = self.context.queue_waits_for(id);
             for key in self.context.queues.count_for(id, limit) {
@@ -410,7 +408,7 @@ impl Ledger {
         }
     }
 
-    /// Marks all requests that name a limit for review.
+    /// Enqueues all requests that name a limit.
     fn look_at_requests_of(&mut self, key: &LimitKey) {
         if let Some(limit) = self.context.limits.get(key) {
             self.work.requests(limit.named_by().iter().cloned());

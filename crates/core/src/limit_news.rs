@@ -1,7 +1,7 @@
-//! Takes in new versions of limits and locks, and the outcomes of their writes.
+//! Handles watch events, live reads and write responses for limits and locks.
 //!
-//! `limit/news.rs`, `limit/answer.rs` and `limit/read.rs` decide what this means for the limit itself. This file
-//! passes it on to the requests and limits that it concerns, and decides nothing.
+//! `limit/observe.rs`, `limit/write_outcome.rs` and `limit/live_read.rs` update the limit itself.
+//! This module only propagates the result to the affected requests and limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::request::Request;
 use super::timers::Timer;
 
 impl Ledger {
-    /// The watch shows a version.
+    /// Handles a version delivered by the watch.
     pub(super) fn limit_shown(&mut self, object: LimitObject) {
         let (key, uid) = (object.key.clone(), object.uid.clone());
         self.limit_seen(object);
@@ -28,7 +28,7 @@ impl Ledger {
         }
     }
 
-    /// A version was shown, by the watch or by an answer.
+    /// Handles a version from the watch or from a response.
     pub(super) fn limit_seen(&mut self, object: LimitObject) {
         let key = object.key.clone();
         if self.apply_newer(object) {
@@ -36,7 +36,7 @@ impl Ledger {
         }
     }
 
-    /// Takes in a version if it is newer than the known one. Returns whether it was.
+    /// Applies a version if it is newer than the cached one. Returns `true` if it was applied.
     fn apply_newer(&mut self, object: LimitObject) -> bool {
         let known = self.context.limits.get(&object.key);
         if known.is_some_and(|limit| !limit.is_news(&object)) {
@@ -63,7 +63,7 @@ impl Ledger {
         true
     }
 
-    /// Passes the changes of a limit on to the requests and limits that they concern.
+    /// Propagates the changes of a limit to the affected requests and limits.
     fn follow_changes(&mut self, key: &LimitKey, changes: Changes) {
         for uid in changes.left {
             self.lease_left(key, &uid);
@@ -118,13 +118,13 @@ impl Ledger {
             return;
         };
         request.lease_left(key, self.context.now.tick);
-        // Nothing else is known of it.
+        // The request was known only through its leases, and the last one is gone.
         if request.is_unresolved() && request.held().is_empty() {
             self.drop_request(uid);
         }
     }
 
-    /// All requests that name a limit have to be resolved again.
+    /// Forces every request that names the limit to be resolved again.
     fn invalidate_references(&mut self, key: &LimitKey) {
         let Some(limit) = self.context.limits.get(key) else {
             return;
@@ -145,7 +145,7 @@ impl Ledger {
         }
     }
 
-    /// The object no longer exists.
+    /// Handles the disappearance of a limit object.
     fn limit_gone(&mut self, key: &LimitKey, former: Option<Former>) {
         let held = self
             .context
@@ -160,11 +160,12 @@ impl Ledger {
     }
 
     fn forget_incarnation(&mut self, key: &LimitKey, former: Option<Former>) {
-        // If the object did not exist before, nothing has changed. Requests that wait for a live read still do.
+        // Nothing changes if the object did not exist before. Requests waiting for a live read keep
+        // waiting.
         let Some(limit) = self.context.limits.get_mut(key).filter(|it| it.exists()) else {
             return;
         };
-        // A limit that was counted, and had no holders in the end, has no grants under way.
+        // A fenced limit that had no holders when it was deleted has no grants in flight.
         let is_over = |it: &Former| it.narrow && it.holders.is_empty();
         if !former.as_ref().is_some_and(is_over) {
             self.recounts.note_change(key);
@@ -180,7 +181,7 @@ impl Ledger {
         scope: Option<&Name>,
         objects: Vec<LimitObject>,
     ) {
-        // Limits may have come and gone while nothing was watched.
+        // Limits may have been created and deleted while the watch was down.
         self.recounts.forget_list();
         let present: BTreeSet<&LimitKey> = objects.iter().map(|object| &object.key).collect();
         let is_missing = |(key, limit): &(&LimitKey, &Limit)| {
@@ -190,7 +191,7 @@ impl Ledger {
         let missing = self.context.limits.iter().filter(is_missing);
         let missing: Vec<LimitKey> = missing.map(|(key, _)| key.clone()).collect();
         for key in missing {
-            // The list may be older than what is known, so a live read has to show whether the limit is gone.
+            // The list may be older than the cache, so a live read must confirm the deletion.
             if let Some(limit) = self.context.limits.get_mut(&key) {
                 limit.doubt(Doubt::Listed);
             }
@@ -233,7 +234,7 @@ impl Ledger {
         self.look_at_limit(key);
     }
 
-    /// Tells requests what a live read has shown.
+    /// Passes the result of a live read to the requests that were waiting for it.
     fn confirm(&mut self, key: &LimitKey, asked: BTreeSet<Uid>, shown: Shown) {
         for uid in asked {
             if let Some(request) = self.requests.get_mut(&uid) {
@@ -243,8 +244,8 @@ impl Ledger {
         }
     }
 
-    /// Takes in the version that a live read shows. If the answer to a write was lost, this version shows whether the
-    /// write was applied.
+    /// Applies the version returned by a live read. If the outcome of a write is unknown, this
+    /// version reveals whether the write was applied.
     fn end_doubt(&mut self, key: &LimitKey, object: LimitObject) {
         let limit = self.context.limits.get(key);
         let applied = limit.and_then(|limit| limit.was_applied(&object));
@@ -261,8 +262,10 @@ impl Ledger {
         }
     }
 
-    /// A live read shows an older version than the one known when it began: a backup was restored. The older version
-    /// counts now, and running holders are counted again.
+    /// Handles a restored backup, detected when a live read returns a version older than the one
+    /// cached when the read started.
+    ///
+    /// The older version replaces the cached one, and running holders are recounted.
     fn limit_restored(&mut self, object: LimitObject) {
         let key = object.key.clone();
         self.recounts.forget_list();
@@ -305,7 +308,7 @@ impl Ledger {
             Answered::Rejected(uid, message) => {
                 if let Some(request) = self.requests.get_mut(&uid) {
                     let until = self.context.now.tick.after(OPEN_GATE_REFUSED_PARK);
-                    let why = format!("its lease on {key}: {message}");
+                    let why = format!("lease on {key}: {message}");
                     request.hold_back(until, Cause::RevealRefused(why.into()));
                     self.work.wake(until, Timer::Request(uid.clone()));
                     self.work.request(&uid);
@@ -342,7 +345,7 @@ impl Ledger {
         }
     }
 
-    /// The creation, correction or deletion of a worker's limit has ended.
+    /// Handles the response to creating, updating or deleting a worker limit.
     pub(super) fn worker_written(&mut self, key: &LimitKey, outcome: ChildOutcome) {
         let now = self.context.now.tick;
         let Some(limit) = self.context.limits.get_mut(key) else {
@@ -358,7 +361,7 @@ impl Ledger {
         self.look_at_limit(key);
     }
 
-    /// The labels of a namespace were seen. Which limits serve the namespace may depend on them.
+    /// Updates the labels of a namespace, which may determine which limits admit it.
     pub(super) fn namespace_seen(&mut self, name: &Name, labels: Option<BTreeMap<Name, Name>>) {
         let namespaces = &mut self.context.namespaces;
         if namespaces.get(name) == labels.as_ref() {

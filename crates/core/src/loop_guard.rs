@@ -1,11 +1,14 @@
-//! Bounds the work of one pass: an object that is looked at again and again, although nothing happens, is set aside.
+//! Livelock protection: suspends an object that is reconciled repeatedly in one pass without making
+//! progress.
 //!
-//! A pass ends when nothing is left to look at. A rule that marks an object again each time it looks at it would keep
-//! the pass from ending, and so stop the work for every other object. Looks are therefore counted in a long pass. An
-//! object with too many looks is set aside for a minute, with a cause that names the bug, and is then tried again.
-//! The pass goes on with all other objects. Such a loop is a bug of the ledger, never the fault of an object. While
-//! an object is set aside, holders keep their slots, and nothing is granted to it or by it. Tested in
-//! `testing/loop_guard.rs`.
+//! A pass finishes when the work queue is empty. A rule that enqueues an object every time it
+//! reconciles it would prevent that and starve all other objects. Long passes therefore count
+//! reconciles per object. An object that exceeds its bound is suspended for a minute, with a cause
+//! that names the bug, and then retried. The pass continues with the other objects.
+//!
+//! Such a loop is always a bug in the ledger, never the object's fault. While an object is
+//! suspended, holders keep their slots, and nothing is granted to it or by it. Tested in
+//! `ledger/tests/loop_guard.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,25 +21,25 @@ use super::queue::Place;
 use super::request::Stage;
 use super::timers::Timer;
 
-/// What is looked at.
+/// The object being reconciled.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Looked {
     Request(Uid),
     Limit(LimitKey),
 }
 
-/// How often objects were looked at in this pass, and which objects are set aside.
+/// Reconcile counts for the current pass, and the set of suspended objects.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Looks {
     total: usize,
-    /// Looks at each object. They are counted only in a long pass.
+    /// Reconciles per object. Short passes are not counted.
     counted: BTreeMap<Looked, usize>,
-    /// The objects that are set aside, and until when.
+    /// Suspended objects, and when each suspension expires.
     aside: BTreeMap<Looked, Tick>,
 }
 
 impl Looks {
-    /// Nothing is left to look at.
+    /// Resets the counts once the work queue is empty.
     pub(super) fn end_pass(&mut self) {
         self.total = 0;
         self.counted.clear();
@@ -44,7 +47,7 @@ impl Looks {
 }
 
 impl Ledger {
-    /// Whether to look at an object now. Not while it is set aside, and not after too many looks in this pass.
+    /// Returns `false` if the object is suspended or has been reconciled too often in this pass.
     pub(super) fn may_look(&mut self, at: impl FnOnce() -> Looked) -> bool {
         self.looks.total = self.looks.total.saturating_add(1);
         if self.looks.total <= LOOKS_UNCOUNTED && self.looks.aside.is_empty() {
@@ -92,8 +95,8 @@ impl Ledger {
         self.looks.aside.insert(object, until);
     }
 
-    /// Takes a waiting request out of its queue, so that the next pass does not find it. A request in another stage
-    /// stays as it is.
+    /// Makes a waiting request ineligible, so that the next queue pass skips it. Requests in other
+    /// phases are left unchanged.
     fn leave_queue(&mut self, uid: &Uid) {
         let Some(request) = self.requests.get(uid) else {
             return;

@@ -1,13 +1,16 @@
-//! Updates the index of the newest requests (`queue/newest.rs`). `request/latest.rs` decides whether a request ends
-//! because of it.
+//! Maintains the index of the newest request per name (`queue/only_latest.rs`).
+//!
+//! `request/only_latest.rs` uses the index to decide whether a request is superseded.
 
 use super::Ledger;
 use super::data::Uid;
 use super::queue::Place;
 
 impl Ledger {
-    /// Called after a request was looked at. If it is the newest of its name, the others of that name are looked at
-    /// again. A request that cannot be granted as things are now does not replace others.
+    /// Updates the index after a request was reconciled.
+    ///
+    /// If the request is the newest with its name, the others with that name are enqueued. A
+    /// request that cannot currently be granted does not supersede others.
     pub(super) fn note_newest(&mut self, uid: &Uid) {
         let Some(request) = self.requests.get(uid) else {
             return;

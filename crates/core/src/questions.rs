@@ -1,9 +1,8 @@
-//! Answers questions from outside: which limits exist, which requests wait, in which order, and for what. Changes
-//! nothing.
+//! Read-only queries: which limits exist, which requests are waiting, in what order, and why.
 //!
-//! The command line fills a ledger with what it has read from the server, and asks that ledger. So it shows the same
-//! order and causes that the controller uses, and has no rules of its own. Tested through the command line
-//! (`src/cli/look`).
+//! The CLI loads the objects it has read into a ledger and queries it. It therefore reports the
+//! same order and causes as the controller, without duplicating any rules. Tested through the CLI
+//! (`src/cli/query`).
 
 mod answers;
 
@@ -19,7 +18,7 @@ use super::request::{Request, Stage, Uncounted};
 pub use answers::{LimitSummary, RequestState, Trouble, Wait, Waiter};
 
 impl Ledger {
-    /// All limits and locks that exist, in order.
+    /// Returns a summary of every existing limit and lock, in key order.
     pub fn limits(&self) -> impl Iterator<Item = LimitSummary> + '_ {
         let is_reused = move |uid: &Uid| {
             let request = self.requests.get(uid);
@@ -44,9 +43,11 @@ impl Ledger {
         })
     }
 
-    /// Every waiting request, with its cause. A request that waits only for others before it has a cause too.
+    /// Returns every waiting request with its cause, including requests blocked only by those ahead
+    /// of them.
     fn causes(&self) -> impl Iterator<Item = (&Request, Cause)> {
-        // Requests of one shape share their cause, and there are far fewer shapes.
+        // Cache causes by shape: requests of one shape share a cause, and there are far fewer
+        // shapes than requests.
         let mut by_shape: BTreeMap<ShapeId, Option<Cause>> = BTreeMap::new();
         self.requests.values().filter_map(move |request| {
             let cause = match request.place() {
@@ -62,8 +63,9 @@ impl Ledger {
         })
     }
 
-    /// How many requests wait, by reason ([`Cause::reason`]). A request that waits only for others before it counts
-    /// as waiting for slots.
+    /// Returns the number of waiting requests per [`Cause::reason`].
+    ///
+    /// A request blocked only by those ahead of it counts as waiting for slots.
     pub fn waiting_by_reason(&self) -> BTreeMap<&'static str, usize> {
         let mut reasons = BTreeMap::new();
         for (_, cause) in self.causes() {
@@ -79,7 +81,8 @@ impl Ledger {
         reasons
     }
 
-    /// Requests that cannot start until a user or an operator acts, by namespace and cause.
+    /// Returns the requests that cannot start until a user or operator acts, grouped by namespace
+    /// and cause.
     pub fn troubles(&self) -> Vec<Trouble> {
         let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), Trouble> =
             BTreeMap::new();
@@ -93,14 +96,16 @@ impl Ledger {
         troubles.into_values().collect()
     }
 
-    /// The former name of [`Ledger::troubles`].
-    #[deprecated(note = "it is called `troubles`")]
+    /// The previous name of [`Ledger::troubles`].
+    #[deprecated(note = "renamed to `troubles`")]
     pub fn stuck(&self) -> Vec<Trouble> {
         self.troubles()
     }
 
-    /// The requests that wait because of each limit or lock. A request in a queue counts only for the limit that its
-    /// cause names, not for others that it names. A request that is in no queue does not count.
+    /// Returns a summary of the requests blocked by each limit or lock.
+    ///
+    /// A queued request counts only for the limit in its cause, not for others that it names.
+    /// Requests that are not queued are excluded.
     pub fn waits(&self) -> BTreeMap<LimitKey, Wait> {
         let mut waits: BTreeMap<LimitKey, Wait> = BTreeMap::new();
         for (id, shape, requests, since) in self.context.queues.all() {
@@ -126,7 +131,8 @@ impl Ledger {
         waits
     }
 
-    /// What each namespace holds of the limits and locks that serve several namespaces: slots, or holders of a lock.
+    /// Returns the usage per namespace of each limit or lock that admits several namespaces: slots
+    /// for a limit, holders for a lock.
     pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, Units>> {
         let all = self.context.limits.iter();
         let shared = all.filter(|(_, limit)| {
@@ -148,13 +154,14 @@ impl Ledger {
         held.collect()
     }
 
-    /// An admission policy of the release is known to be missing: pods may start without their slots.
+    /// Returns `true` if one of the release's admission policies is known to be missing, so pods
+    /// may start without slots.
     pub fn is_unguarded(&self) -> bool {
         let missing = self.guards_missing.as_deref();
         missing.is_some_and(|missing| !missing.is_empty())
     }
 
-    /// How far a request has come; `None` when it is not followed.
+    /// Returns the state of a request, or `None` if it is not tracked.
     pub fn request_state(&self, uid: &Uid) -> Option<RequestState> {
         let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
         Some(self.state_of(request))
@@ -169,13 +176,14 @@ impl Ledger {
         }
     }
 
-    /// How many requests are followed, including holders of which only a lease is known.
+    /// Returns the number of tracked requests, including holders known only through a lease.
     pub fn requests_len(&self) -> usize {
         self.requests.len()
     }
 
-    /// The requests that wait for a limit, or for the limit of one of its workers: first those in a queue, in their
-    /// order, then the others.
+    /// Returns the requests waiting for a limit or one of its worker limits.
+    ///
+    /// Queued requests come first, in grant order, followed by the others.
     pub fn waiters(&self, key: &LimitKey) -> Vec<Waiter> {
         let Some(limit) = self.context.limits.get(key) else {
             return Vec::new();
@@ -184,7 +192,7 @@ impl Ledger {
         let turns = std::iter::once(key).chain(workers);
         let turns = turns.flat_map(|key| self.context.in_turn(key));
         let turns: BTreeMap<Uid, Turn> = turns.map(|it| (it.0.uid().clone(), it.0)).collect();
-        // A request that is being granted has left its queue, so only its rank counts.
+        // A request that is being granted has left its queue, so it is sorted by rank alone.
         let turn = |request: &Request| {
             let turn = turns.get(&request.view().uid).cloned();
             turn.unwrap_or_else(|| Turn::outside(request.rank()))
@@ -221,7 +229,7 @@ impl Ledger {
         waiters.collect()
     }
 
-    /// What a request takes from which limits and locks, as far as that is known.
+    /// Returns the amount that a request takes from each limit and lock, as far as it is resolved.
     pub fn demand(&self, uid: &Uid) -> Vec<(LimitKey, Amount)> {
         let request = self.requests.get(uid);
         request.map_or_else(Vec::new, |request| self.demand_of(request))
@@ -234,12 +242,12 @@ impl Ledger {
         demand.map(|(key, amount)| (key.clone(), *amount)).collect()
     }
 
-    /// When a request came.
+    /// Returns the arrival time of a request.
     pub fn arrival(&self, uid: &Uid) -> Option<Micros> {
         self.requests.get(uid).map(|it| it.view().arrival)
     }
 
-    /// The limits and locks that a request names, as they are written.
+    /// Returns the limits and locks that a request names, before resolution.
     pub fn names(&self, uid: &Uid) -> Vec<LimitKey> {
         let ask = self.requests.get(uid).map(|request| &request.view().ask);
         let Some(Ask::Wants(wants)) = ask else {
@@ -248,9 +256,11 @@ impl Ledger {
         wants.mentions.iter().map(|it| it.limit.clone()).collect()
     }
 
-    /// What users are told about a request; events and the statuses of claims say the same. `None`: it is not
-    /// followed. `knows_all` says whether this ledger knows all requests of a limit. Only then the text says how many
-    /// are ahead.
+    /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
+    /// claim statuses report the same text.
+    ///
+    /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
+    /// includes the queue position only if it does.
     pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<Told> {
         let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
         Some(match self.state_of(request) {
@@ -266,23 +276,26 @@ impl Ledger {
             }
             RequestState::Granting => Told::under_way(
                 RequestPhase::Granting,
-                "its slots are free; they are being granted",
+                "slots are available and are being granted",
             ),
             RequestState::Aborting => Told::under_way(
                 RequestPhase::Aborting,
-                "its previous grant is being cancelled",
+                "the previous grant is being cancelled",
             ),
-            RequestState::Held => Told::under_way(RequestPhase::Held, "it has what it asked for"),
+            RequestState::Held => {
+                Told::under_way(RequestPhase::Held, "the requested slots have been granted")
+            }
         })
     }
 
     /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
-    /// number of requests ahead of the claim when the message in the patch was composed.
+    /// number of requests ahead of the claim when the patch's message was formatted.
     pub fn ahead_for(&self, patch: &RequestPatch) -> Option<u32> {
         self.requests.get(&patch.uid)?.reported_ahead()
     }
 
-    /// For whom room is reserved that this request lacks. Requests of other namespaces are not named.
+    /// Describes the request whose reservation blocks this one. Requests in other namespaces are
+    /// not named.
     pub(super) fn reserver(&self, request: &Request, cause: &Cause) -> Option<String> {
         let Cause::Reserved(key) = cause else {
             return None;
@@ -293,12 +306,12 @@ impl Ledger {
             return None;
         }
         if first.namespace != request.view().namespace {
-            return Some("a request of another namespace".to_owned());
+            return Some("a request in another namespace".to_owned());
         }
         let (kind, name) = (first.kind().word(), &first.name);
         Some(match shape.demand.get(key) {
             Some(Amount::Slots(slots) | Amount::Rate(slots)) => {
-                format!("{kind} {name}, which asks for {slots}")
+                format!("{kind} {name}, which requested {slots}")
             }
             Some(Amount::Shared | Amount::Exclusive) | None => {
                 format!("{kind} {name}")
@@ -306,24 +319,26 @@ impl Ledger {
         })
     }
 
-    /// Whether a limit or lock serves requests of this namespace.
+    /// Returns `true` if a limit or lock admits requests from this namespace.
     pub fn serves(&self, limit: &LimitKey, namespace: &Name) -> bool {
         self.context.serves(limit, namespace)
     }
 
-    /// Whether a limit or lock that does not exist may be a mistake of this namespace in the name or kind of another.
+    /// Returns `true` if a missing limit or lock is probably a reference to an existing one with
+    /// the wrong name, kind or namespace.
     pub fn is_mistaken(&self, missing: &LimitKey, namespace: &Name) -> bool {
         self.context.meant(missing, namespace).is_some()
     }
 
-    /// Where a running holder will count that no limit names: it came past admission, or its gate was removed by
-    /// hand.
+    /// Returns where a running holder that no limit lists will be counted. Such a holder bypassed
+    /// admission or had its gate removed manually.
     pub fn uncounted(&self, uid: &Uid) -> Option<Uncounted> {
         let request = self.requests.get(uid)?;
         Some(request.uncounted(&self.context))
     }
 
-    /// It has a place in the queue: it can be granted as soon as there is room.
+    /// Returns `true` if the request has a queue position, and can be granted as soon as capacity
+    /// is available.
     fn in_queue(&self, request: &Request) -> bool {
         match request.place() {
             Place::Queued(id, _) => {
@@ -335,7 +350,7 @@ impl Ledger {
         }
     }
 
-    /// The limit that a request takes from when it names this one, and how much.
+    /// Returns the limit that a request's mention of `named` resolves to, and the amount.
     fn share(&self, request: &Request, named: &LimitKey) -> (LimitKey, Option<Amount>) {
         let taken = self.demand_of(request).into_iter().find(|(key, _)| {
             key == named || key.parent().is_some_and(|(family, _)| family == *named)

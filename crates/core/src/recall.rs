@@ -1,11 +1,13 @@
-//! Asks programs for slots that they keep for their next acquisition, although other requests wait.
+//! Recalls slots that clients have pooled for their next acquisition when other requests are
+//! waiting for them.
 //!
-//! A claim with [`Reuse`](super::data::Reuse) serves one acquisition after the other. When a pass finds a request
-//! that lacks room, the controller writes on such a claim that its program has to give slots back after the current
-//! use. That alone frees nothing: the slots are free when the program has given them back. `queue/kept.rs` chooses
-//! the claim. If a limit grants nothing any more, `request/lease.rs` decides to ask for the claim.
+//! A claim with [`Reuse`](crate::data::Reuse) serves successive acquisitions. When a queue pass
+//! finds a request blocked by insufficient capacity, the controller patches such a claim to ask its
+//! client to release slots after the current use. Recall is cooperative: the slots become free only
+//! once the client releases them. `queue/pooled_claims.rs` chooses the claim, and
+//! `request/claim_expiry.rs` recalls claims on limits that have stopped granting.
 //!
-//! Each pass asks on behalf of a bounded number of requests. Tested in `testing/reuse.rs`.
+//! Each pass recalls on behalf of a bounded number of requests. Tested in `ledger/tests/reuse.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +18,12 @@ use super::limit::Limit;
 use super::queue::{Blocked, Choice, KeptClaim, Lack, Waits};
 use super::timers::Timer;
 
-/// How many units blocked requests lack of each limit, or of the share that a namespace has of it.
+/// Units that blocked requests need, per limit or per namespace share of a limit.
 type Needed = BTreeMap<(LimitKey, Option<Name>), Units>;
 
 impl Ledger {
-    /// Called after a claim was looked at. Updates the index of what programs keep, and asks the claim's program to
-    /// give back what was chosen.
+    /// Updates the index of pooled claims after a claim was reconciled, and sends any recall that
+    /// was chosen for it.
     pub(super) fn note_kept(&mut self, uid: &Uid) {
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
@@ -56,7 +58,7 @@ impl Ledger {
                 is_leaving: claim.phase != ClaimPhase::Granted || claim.release,
             };
             if self.context.kept.note(key, uid, claim) {
-                // Other requests may have waited for slots since before this claim could be asked for.
+                // Other requests may have been waiting since before this claim became recallable.
                 self.work.pass(key);
             }
             usable = usable.min(self.context.kept.usable(key, uid).unwrap_or(usable));
@@ -66,10 +68,11 @@ impl Ledger {
         });
     }
 
-    /// A limit would grant this claim nothing now, so its program is asked to give it back.
+    /// Recalls a claim because one of its limits would no longer grant it.
     ///
-    /// A program that has several such claims is asked for one of them at first. It then reads its limits, and gives
-    /// back the others itself. If others are still there after a while, the program is asked for each of them.
+    /// If a client has several such claims, only one is recalled at first. The client then reads
+    /// its limits and releases the others unprompted. Any that remain after a delay are recalled
+    /// individually.
     pub(super) fn ask_back(&mut self, uid: &Uid) {
         self.note_kept(uid);
         let now = self.context.now.tick;
@@ -89,8 +92,8 @@ impl Ledger {
         }
     }
 
-    /// Asks programs for slots after a pass over the queues of these limits. `blocked` has the requests that lack
-    /// room, in order.
+    /// Recalls slots after a pass over the queues of `limits`. `blocked` lists the requests blocked
+    /// by insufficient capacity, in grant order.
     pub(super) fn recall(&mut self, limits: &BTreeSet<LimitKey>, blocked: &[Blocked]) {
         if self.context.kept.is_empty() {
             return;
@@ -114,8 +117,10 @@ impl Ledger {
         }
     }
 
-    /// Asks for what a blocked request lacks, together with the requests behind it in its queue. `needed` is what the
-    /// blocked requests before it lack, and `highest` the priority of the first one that lacks each limit.
+    /// Recalls enough slots for a blocked request and the requests behind it in its queue.
+    ///
+    /// `needed` is the shortfall of the blocked requests ahead of it. `highest` is the priority of
+    /// the first request blocked on each limit.
     fn recall_for(
         &mut self,
         head: &Blocked,
@@ -138,14 +143,15 @@ impl Ledger {
             outranked: (highest.get(&lack.limit) > Some(&priority)).then_some(priority),
             within: lack.of_share.then_some(&shape.namespace),
         };
-        // A program that reuses claims gets the slots of one acquisition at a time, so that slots are spread evenly.
+        // A client that reuses claims gets slots for one acquisition at a time, which spreads slots
+        // evenly.
         let count = match shape.program {
             Some(_) => 1,
             None => queues.length(head.shape).min(RECALLS_AT_ONCE),
         };
         let count = Units::try_from(count).unwrap_or(1);
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
-        // If one limit stays full, slots of the others would lie idle.
+        // If any limit would stay full, slots recalled from the others would sit idle.
         let is_in_reach = |lack: &Lack| {
             let (key, waits) = (&lack.limit, waits_for(lack));
             let reach = self.context.kept.within_reach(key, waits);
@@ -163,7 +169,7 @@ impl Ledger {
         }
     }
 
-    /// Units that are free for the waiting request, or on their way back.
+    /// Returns the units that are free for the requester or are about to be released.
     fn soon_free(&self, key: &LimitKey, waits: Waits<'_>) -> Units {
         let now = self.context.now.tick;
         let free = self.context.limits.get(key).map_or(0, |limit| {
@@ -173,8 +179,9 @@ impl Ledger {
         free.saturating_add(self.context.kept.coming(key, waits, now))
     }
 
-    /// Whether this many units are free, on their way back, or come back with time soon. On a limit with decay, slots
-    /// that a program gives back have to come back with time in any case.
+    /// Returns whether `needed` units are free, about to be released, or refilled soon.
+    ///
+    /// On a limit with decay, slots that a client releases must be refilled anyway.
     fn is_soon_free(&self, key: &LimitKey, needed: Units, waits: Waits<'_>) -> bool {
         let now = self.context.now.tick;
         let limit = self.context.limits.get(key);
@@ -183,7 +190,7 @@ impl Ledger {
         self.soon_free(key, waits) >= needed || at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
     }
 
-    /// Asks for claims until this many units of a limit are free or on their way back.
+    /// Recalls claims until `needed` units of a limit are free or about to be released.
     fn recall_units(&mut self, key: &LimitKey, needed: Units, waits: Waits<'_>) {
         let now = self.context.now.tick;
         while !self.is_soon_free(key, needed, waits) {
@@ -196,8 +203,8 @@ impl Ledger {
                 Choice::Claim(uid) => {
                     let held = self.requests.get(&uid).map(|it| it.held().clone());
                     let mut held = held.unwrap_or_default();
-                    // The claim has a lease on this limit, so `held` should have the key already. Adding it makes
-                    // sure that the loop ends.
+                    // The claim has a lease on this limit, so `held` should already contain the
+                    // key. Inserting it guarantees that the loop terminates.
                     held.insert(key.clone());
                     for key in &held {
                         self.context.kept.recall(key, &uid, waits, now);

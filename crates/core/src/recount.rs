@@ -1,23 +1,27 @@
-//! The recount of a new limit. The limit grants nothing until every running holder is counted, and until every grant
-//! that began under the former object has ended or is void (docs/internals/design.md 5.4).
+//! The recount of a new limit (docs/internals/design.md, section 5.4).
 //!
-//! | step | what |
+//! A new limit grants nothing until every running holder is counted, and every grant that started
+//! under the previous incarnation has completed or is void.
+//!
+//! | phase | action |
 //! |---|---|
-//! | `Needed` | a status write says where the tokens of the new object begin |
-//! | `ListWanted`, `Listing` | all pods and claims are read in a consistent list that begins after that write |
-//! | `Listed` | all listed requests are looked at |
+//! | `Needed` | a status write records the token floor of the new incarnation |
+//! | `ListWanted`, `Listing` | a consistent list, started after that write, reads all pods and claims |
+//! | `Listed` | all listed requests are reconciled |
 //! | `Raising` | the attempt of every waiting request that names the limit is raised |
-//! | `Adopting` | all running holders are written into the status, with the write that ends the recount |
+//! | `Adopting` | a final status write records all running holders and completes the recount |
 //! | `Done` | the limit grants |
 //!
-//! Raising an attempt makes every grant void that is still under way because of the former object, from any
-//! controller and however old. Waiting for some time instead would prove nothing. If the deletion of the former
-//! object was watched, only requests that it may have told of a grant are raised.
+//! Raising an attempt voids every in-flight grant based on the previous incarnation, from any
+//! controller and of any age, which no timeout could guarantee. If the watch delivered the deletion
+//! of the previous incarnation, only requests that it may have granted are raised.
 //!
-//! A new limit needs no list of its own if no limit of that name has existed since the last list began. Then only
-//! grants from before that list can be under way, and only the attempts of older requests are raised. So a new worker
-//! of a family costs one write, however many pods there are. The recount has to see one limit and all requests, so it
-//! belongs neither to `limit` nor to `request`.
+//! A new limit can reuse the last list if no limit with that name has existed since the list
+//! started. Only grants from before that list can then be in flight, so only the attempts of older
+//! requests are raised. A new worker of a family therefore costs one write, regardless of the
+//! number of pods.
+//!
+//! A recount needs one limit and all requests, so it belongs in neither `limit` nor `request`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,47 +37,49 @@ use super::timers::Timer;
 
 mod lists;
 
-/// Recounts that are under way.
+/// The state shared by all recounts in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Recounts {
-    /// The consistent list under way.
+    /// The ticket of the consistent list in flight.
     listing: Option<u64>,
     tickets: u64,
     list_failures: u32,
     list_began: Tick,
-    /// Until when the time that lists may take is used up.
+    /// The time until which the budget for lists is spent.
     list_spent: Tick,
     list_after: Tick,
-    /// Limits that wait for a list.
+    /// Limits waiting for a list.
     list_wanted: BTreeSet<LimitKey>,
-    /// Limits between their list and the end of their recount.
+    /// Limits that have started their list but not finished their recount.
     counting: BTreeSet<LimitKey>,
-    /// Limits whose next recount has to wait, because the last one raised many attempts.
+    /// Limits whose next recount is delayed because the last one raised many attempts.
     rests: BTreeMap<LimitKey, Tick>,
     /// Requests whose attempts are being raised for a recount, by namespace.
     raising: BTreeMap<Name, BTreeSet<Uid>>,
-    /// Limits with more attempts to raise than may be under way at the same time, by the namespace whose bound is
-    /// reached.
+    /// Limits with more attempts to raise than may be in flight, keyed by the namespace that
+    /// reached its bound.
     held_up: BTreeMap<Name, BTreeSet<LimitKey>>,
-    /// The last list, while it can still be used. `None`: something may have happened since that was not shown.
+    /// The last list, or `None` if it cannot be reused because events may have been missed since.
     last_list: Option<Listed>,
-    /// Limits that may have granted something since the list under way began, and are gone or changed now. `None`:
-    /// something may have happened that was not shown.
+    /// Limits that may have granted since the in-flight list started and have since been deleted or
+    /// changed. `None` if events may have been missed.
     changed: Option<BTreeSet<LimitKey>>,
-    /// Claims that were deleted while they waited, since the list under way began. The list may still show them.
+    /// Waiting claims that were deleted after the in-flight list started. The list may still
+    /// include them.
     gone: BTreeSet<Uid>,
 }
 
-/// A list that was taken in.
+/// A consistent list that has been processed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Listed {
     at: Tick,
-    /// Limits that may have granted something since the list began, and are gone or changed now.
+    /// Limits that may have granted since the list started and have since been deleted or changed.
     changed: BTreeSet<LimitKey>,
 }
 
 impl Recounts {
-    /// Notes that this limit may have granted something, and that another limit may have its name from now on.
+    /// Records that this limit may have granted, and that its name may now refer to a different
+    /// limit.
     pub(super) fn note_change(&mut self, key: &LimitKey) {
         let last = self.last_list.as_mut().map(|list| &mut list.changed);
         let mut is_full = false;
@@ -86,15 +92,15 @@ impl Recounts {
         }
     }
 
-    /// Something may have happened that was not shown. Until the next list has ended, no new limit can do without a
-    /// list.
+    /// Invalidates the last list because events may have been missed. Every new limit needs a list
+    /// until the next one completes.
     pub(super) fn forget_list(&mut self) {
         self.last_list = None;
         self.changed = None;
         self.gone.clear();
     }
 
-    /// The watch has shown the deletion of this claim, which was still waiting.
+    /// Records that the watch delivered the deletion of a waiting claim.
     pub(super) fn note_gone(&mut self, uid: &Uid) {
         if self.listing.is_some() && self.gone.len() < GONE_CLAIMS_MAX {
             self.gone.insert(uid.clone());
@@ -102,19 +108,19 @@ impl Recounts {
     }
 }
 
-/// Whether the last list is enough for a new limit.
+/// Whether a new limit can reuse the last list.
 enum LastList {
-    /// It is enough. It was taken in at this time, and only older requests matter.
+    /// The list is reusable. It was processed at this time, and only older requests matter.
     Suffices(Tick),
-    /// It may be enough once the watch has shown the limit, and so everything that happened before it. That is waited
-    /// for until this time.
+    /// The list may become reusable once the watch delivers the limit, and with it all earlier
+    /// events. Contains the deadline for that.
     WaitsForWatch(Tick),
     TooOld,
 }
 
 impl Ledger {
-    /// Takes the next step of a limit's recount. Returns the purpose of its next write. `None`: it is not to be
-    /// written yet.
+    /// Advances the recount of a limit. Returns the purpose of its next write, or `None` if it must
+    /// not be written yet.
     pub(super) fn step_recount(&mut self, key: &LimitKey) -> Option<Purpose> {
         let Some(limit) = self.context.limits.get(key) else {
             return Some(Purpose::Plain);
@@ -154,7 +160,7 @@ impl Ledger {
         Some(self.adopt_all(key))
     }
 
-    /// The write that says where the tokens of a new limit begin was applied.
+    /// Handles the applied write that recorded the token floor of a new limit.
     pub(super) fn floor_written(&mut self, key: &LimitKey) {
         let limit = self.context.limits.get_mut(key);
         if let Some(limit) = limit.filter(|limit| *limit.recount() == Recount::Needed) {
@@ -163,8 +169,10 @@ impl Ledger {
         }
     }
 
-    /// Each recount of a limit may write to all requests that wait for it, and the owner of the limit can cause
-    /// recounts as often as they like. So the next recount is delayed, to keep these writes within a rate.
+    /// Delays the next recount of a limit to bound the rate of raises.
+    ///
+    /// Each recount may patch every request waiting for the limit, and the limit's owner can
+    /// trigger recounts at will.
     fn rest_from_raising(&mut self, key: &LimitKey, raised: usize) {
         let raised = u64::try_from(raised).unwrap_or(u64::MAX);
         let pause = Span::seconds(raised / RAISES_PER_SECOND);
@@ -174,9 +182,11 @@ impl Ledger {
         }
     }
 
-    /// Finds the attempts that have to be raised. All listed requests were looked at, so the limit's index has those
-    /// that name it. `listed_at` is set if the limit uses an earlier list: then only requests from before that time
-    /// matter.
+    /// Determines which attempts to raise.
+    ///
+    /// All listed requests have been reconciled, so the limit's index contains every request that
+    /// names it. `listed_at` is set if the limit reuses an earlier list, in which case only
+    /// requests from before that time matter.
     fn begin_raising(&mut self, key: &LimitKey, listed_at: Option<Tick>) {
         let waiting = self.to_be_raised(key, listed_at);
         self.rest_from_raising(key, waiting.len());
@@ -185,7 +195,7 @@ impl Ledger {
         }
     }
 
-    /// Requests that name a limit, or its family if it is the limit of a worker.
+    /// Returns the requests that name a limit or, for a worker limit, its family.
     fn named_by(&self, key: &LimitKey) -> impl Iterator<Item = (&Uid, &Request)> {
         let family = key.parent().map(|(family, _)| family);
         let keys = [Some(key.clone()), family].into_iter().flatten();
@@ -195,7 +205,8 @@ impl Ledger {
             .filter_map(|uid| Some((uid, &**self.requests.get(uid)?)))
     }
 
-    /// The waiting requests that may have a grant under way because of a former incarnation, with their attempts.
+    /// Returns the waiting requests, with their attempts, that may have a grant in flight from a
+    /// previous incarnation.
     fn to_be_raised(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
         let former = self.context.limits.get(key).and_then(Limit::former);
         let former = former.filter(|former| former.narrow);
@@ -221,19 +232,19 @@ impl Ledger {
         waiting
     }
 
-    /// Raises the attempts for which a recount waits, a bounded number at a time in each namespace. Returns whether
-    /// the recount can go on.
+    /// Raises the attempts that block a recount, with bounded concurrency per namespace. Returns
+    /// `true` if the recount can proceed.
     ///
-    /// An attempt that cannot be raised delays the recount by `RECOUNT_PATIENCE` at most, because the object of one
-    /// tenant must not stop a limit. The controller keeps trying, and grants the request nothing before it has
-    /// succeeded.
+    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_PATIENCE`, because
+    /// one tenant's object must not block a limit. The controller keeps retrying, and does not
+    /// grant the request until the raise succeeds.
     fn raise_attempts(&mut self, key: &LimitKey) -> bool {
         let limit = self.context.limits.get_mut(key);
         let recount = limit.map(|limit| limit.set_recount(Recount::Adopting));
         let Some(Recount::Raising(mut left)) = recount else {
             return true;
         };
-        // Only requests that still wait, with the attempt that was listed, have to be raised.
+        // Only requests that are still waiting with the listed attempt need a raise.
         left.retain(|uid, listed| {
             let request = self.requests.get(uid);
             request.is_some_and(|it| it.is_waiting() && it.view().attempt == Some(*listed))
@@ -252,8 +263,8 @@ impl Ledger {
         !waits
     }
 
-    /// Has the attempt of a request raised, if the bound of its namespace allows that now. Returns whether the
-    /// recount of the limit waits for it.
+    /// Starts raising a request's attempt if its namespace's concurrency bound allows it. Returns
+    /// `true` if the recount must wait for the request.
     fn wait_for_raise(&mut self, key: &LimitKey, uid: &Uid) -> bool {
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
@@ -271,7 +282,8 @@ impl Ledger {
         }
         let held_up = self.recounts.held_up.entry(namespace).or_default();
         held_up.insert(key.clone());
-        // If none of the attempts under way can be raised, the other requests of the namespace would wait in vain.
+        // If every in-flight raise is failing, there is no point in waiting for the namespace's
+        // other requests.
         let fails = |other: &Uid| {
             let request = self.requests.get(other);
             request.and_then(|it| it.abort_fails(now)) == Some(true)
@@ -279,9 +291,10 @@ impl Ledger {
         !raising.iter().all(fails)
     }
 
-    /// No recount has to wait for this request any more, so the recounts of the limits that it names go on. A recount
-    /// that has many more attempts to raise goes on when half of those under way have ended, because each look at it
-    /// checks all of them.
+    /// Resumes the recounts of the limits that a request names, once it no longer blocks them.
+    ///
+    /// A recount with many more attempts to raise resumes only when half of the in-flight raises
+    /// have finished, because each step scans all of its attempts.
     pub(super) fn free_recount(&mut self, uid: &Uid) {
         let recounts = &mut self.recounts;
         if recounts.counting.is_empty() && recounts.raising.is_empty() {
@@ -317,7 +330,8 @@ impl Ledger {
         }
     }
 
-    /// Queues a lease for every running holder that names the limit. The write of these leases ends the recount.
+    /// Queues a lease for every running holder that names the limit. Writing these leases completes
+    /// the recount.
     fn adopt_all(&mut self, key: &LimitKey) -> Purpose {
         let mut running = 0_usize;
         let mut uncounted = Vec::new();
@@ -343,7 +357,7 @@ impl Ledger {
     }
 }
 
-/// The request names this limit, directly or as a worker of a family.
+/// Returns `true` if the request names this limit, directly or as a worker of a family.
 fn names(view: &RequestView, wants: &Wants, key: &LimitKey) -> bool {
     let family = key.parent();
     wants.mentions.iter().any(|mention| {

@@ -1,6 +1,7 @@
-//! Takes in new versions of pods, claims and Jobs, and the outcomes of their patches and live reads.
+//! Handles watch events, live reads and patch responses for pods, claims and Jobs.
 //!
-//! `request/answer.rs` decides what this means for the request. This file only bounds the number of live reads.
+//! `request/observe.rs` updates the request itself. This module only bounds the number of
+//! concurrent live reads.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use super::data::{End, Found, HolderKind, Name, PatchKind, PatchOutcome, Request
 use super::queue::Place;
 use super::request::{Gone, Request, judge};
 
-/// Live reads of requests.
+/// Pending and in-flight live reads of requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Reads {
     wanted: BTreeSet<Uid>,
@@ -28,7 +29,7 @@ impl Reads {
 }
 
 impl Ledger {
-    /// Starts live reads, as many as the bound allows. Returns whether it has started any.
+    /// Starts pending live reads, up to the concurrency bound. Returns `true` if any were started.
     pub(super) fn start_reads(&mut self) -> bool {
         let mut started = false;
         while self.reads.under_way < READS_IN_FLIGHT {
@@ -60,7 +61,8 @@ impl Ledger {
             let namespace = &request.view().namespace;
             self.tenants.change(namespace, weighed, weighs);
             if was_unresolved {
-                // From now on its pod or claim says whether it has ended, not the time in its lease.
+                // From now on the pod or claim, not the lease's linger time, determines when the
+                // holder has terminated.
                 for key in request.held() {
                     if let Some(limit) = self.context.limits.get_mut(key) {
                         limit.forget_settling(&uid);
@@ -87,13 +89,13 @@ impl Ledger {
         self.work.request(&uid);
     }
 
-    /// More is known of this request than its leases.
+    /// Returns `true` if the request's object has been observed, not just its leases.
     fn is_known(&self, uid: &Uid) -> bool {
         let request = self.requests.get(uid);
         request.is_some_and(|request| !request.is_unresolved())
     }
 
-    /// The list of a watch shows a request.
+    /// Handles a request from a watch's relist.
     pub(super) fn request_relisted(&mut self, view: Box<RequestView>) {
         let now = self.context.now;
         let uid = view.uid.clone();
@@ -110,7 +112,7 @@ impl Ledger {
         }
     }
 
-    /// The consistent list of a recount shows a request.
+    /// Handles a request from a recount's consistent list.
     pub(super) fn request_listed(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
         let is_new = !self.is_known(&uid);
@@ -120,11 +122,11 @@ impl Ledger {
         }
     }
 
-    /// A watch no longer shows a request. `view` is the last state that it has shown.
+    /// Handles a request that has disappeared from a watch. `view` is its last observed state.
     pub(super) fn request_vanished(&mut self, view: Box<RequestView>) {
         let (uid, version) = (view.uid.clone(), view.version);
         let ended = judge(&view, Some(Gone::Watched)) == End::Confirmed;
-        // A pod may only have lost its label, and still exist.
+        // Claims only: a pod may have merely lost its label and still exist.
         if view.claim.is_some() && !view.is_gate_open() {
             self.recounts.note_gone(&uid);
         }
@@ -138,7 +140,7 @@ impl Ledger {
         }
     }
 
-    /// A watch has listed again. `present` has all requests that it shows now.
+    /// Handles the end of a relist. `present` contains every request in the list.
     pub(super) fn requests_relisted(
         &mut self,
         kind: HolderKind,
@@ -179,7 +181,7 @@ impl Ledger {
         self.work.request(uid);
     }
 
-    /// A backup was restored, so the version that a live read shows counts now.
+    /// Replaces the cached request with the result of a live read, after a backup was restored.
     fn request_restored(&mut self, view: Box<RequestView>) {
         let uid = view.uid.clone();
         self.recounts.forget_list();
@@ -213,7 +215,7 @@ impl Ledger {
         self.work.request(uid);
     }
 
-    /// The deletion of a claim that has ended was answered.
+    /// Handles the response to deleting a finished claim.
     pub(super) fn claim_deleted(&mut self, uid: &Uid, outcome: &PatchOutcome) {
         self.ask(uid, |request, context, actions| {
             request.claim_deleted(outcome, context, actions);
@@ -221,7 +223,7 @@ impl Ledger {
         self.work.request(uid);
     }
 
-    /// The pod in the `spec.podRef` of a claim was read.
+    /// Handles a read of the pod in a claim's `spec.podRef`.
     pub(super) fn holder_pod_read(&mut self, uid: &Uid, found: &Found<End>) {
         if let Some(request) = self.requests.get_mut(uid) {
             request.holder_pod_read(found, self.context.now.tick);
@@ -229,7 +231,7 @@ impl Ledger {
         }
     }
 
-    /// The pods that a deleted Job has left were listed.
+    /// Handles a list of the pods left behind by a deleted Job.
     pub(super) fn job_pods_read(&mut self, job: &Uid, running: Option<bool>) {
         if let Some(request) = self.requests.get_mut(job) {
             request.job_pods_read(running, self.context.now.tick);

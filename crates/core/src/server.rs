@@ -1,9 +1,9 @@
-//! How an API server answers each write that the ledger asks for: which conditions it tests, and how the object
-//! changes.
+//! A model of how the API server handles each of the ledger's writes: the preconditions it checks
+//! and the changes it makes.
 //!
-//! All servers in memory use this: that of an embedded client, that of tests and benchmarks, and that of the
-//! simulation, which reads the JSON that controllers send. Nothing here decides which request gets a slot, and the
-//! ledger itself never calls it. Tested by everything that runs on those servers.
+//! It is shared by all in-memory servers: those of the embedded client, the tests and benchmarks,
+//! and the simulation, which parses the JSON that controllers send. It makes no decisions about
+//! slots, and the ledger never calls it. Everything that runs on those servers tests it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::data::{
     RequestText, RequestView, RevokeReason, StatusWrite, Uid, Version, WriteOutcome,
 };
 
-/// A limit or lock that was just created.
+/// Returns a newly created limit or lock.
 pub fn created(key: LimitKey, uid: Uid, version: Version, spec: LimitSpec) -> LimitObject {
     LimitObject {
         key,
@@ -30,8 +30,8 @@ pub fn created(key: LimitKey, uid: Uid, version: Version, spec: LimitSpec) -> Li
     }
 }
 
-/// Writes the status of a limit or lock, which has this version then. The write is refused if the object has changed
-/// since it was read.
+/// Writes the status of a limit or lock and sets its version to `version`. The write conflicts if
+/// the object has changed since it was read.
 pub fn write_status(
     object: Option<&mut LimitObject>,
     write: StatusWrite,
@@ -55,7 +55,8 @@ pub fn write_status(
     WriteOutcome::Applied(Box::new(object.clone()))
 }
 
-/// Creates, corrects or deletes the limit of a worker. `object` is the stored object, which is changed in place.
+/// Creates, updates or deletes a worker limit. `object` is the stored object, which is modified in
+/// place.
 pub fn write_child(
     object: &mut Option<LimitObject>,
     write: ChildWrite,
@@ -69,7 +70,7 @@ pub fn write_child(
         units: Some(family.units),
     };
     match (write, object) {
-        (ChildWrite::Create { .. }, Some(_)) => doubtful("it exists already"),
+        (ChildWrite::Create { .. }, Some(_)) => doubtful("the object already exists"),
         (
             ChildWrite::Create {
                 limit,
@@ -113,11 +114,12 @@ pub fn write_child(
             *object = None;
             ChildOutcome::Deleted
         }
-        _ => doubtful("it has changed"),
+        _ => doubtful("the object has been modified"),
     }
 }
 
-/// Patches a pod or claim. Returns false if a test of the patch fails, and then nothing has changed.
+/// Patches a pod or claim. Returns `false` and changes nothing if a precondition of the patch
+/// fails.
 pub fn patch(view: &mut RequestView, action: RequestAction) -> bool {
     match action {
         RequestAction::OpenGate(opening) => return open_gate(view, *opening),
@@ -157,7 +159,7 @@ fn open_gate(view: &mut RequestView, opening: OpenGate) -> bool {
     true
 }
 
-/// Writes the annotation of an attempt.
+/// Sets the attempt and its annotation.
 pub fn set_attempt(view: &mut RequestView, to: Attempt) {
     let text = RequestText {
         attempt: Some(to.to_string().into()),
@@ -167,7 +169,8 @@ pub fn set_attempt(view: &mut RequestView, to: Attempt) {
     view.attempt = Some(to);
 }
 
-/// Patches the status of a claim. Returns false if a test of the patch fails, and then nothing has changed.
+/// Patches the status of a claim. Returns `false` and changes nothing if a precondition of the
+/// patch fails.
 pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
     let Some(claim) = &mut view.claim else {
         return false;

@@ -1,5 +1,4 @@
-//! Part of the router: sees to a limit that was marked, which may need a live read, a step of its recount or a status
-//! write.
+//! Reconciles an enqueued limit, which may need a live read, a recount step or a status write.
 
 use super::Ledger;
 use super::data::{Effect, LimitKey};
@@ -7,7 +6,7 @@ use super::limit::WriteContext;
 use super::timers::Timer;
 
 impl Ledger {
-    /// Looks at a limit and asks for what it needs: a live read, a step of its recount, a write.
+    /// Reconciles a limit, starting a live read, a recount step or a write as needed.
     pub(super) fn write_if_needed(&mut self, key: &LimitKey) {
         let now = self.context.now.tick;
         let Some(limit) = self.context.limits.get_mut(key) else {
@@ -33,7 +32,7 @@ impl Ledger {
         self.keep_workers(key);
     }
 
-    /// Writes the next status of a limit, if anything in it is new.
+    /// Writes the next status of a limit if it differs from the current one.
     fn write(&mut self, key: &LimitKey) {
         let Some(purpose) = self.step_recount(key) else {
             return;
@@ -58,7 +57,8 @@ impl Ledger {
         limit.void_unless(|uid| requests.get(uid).is_some_and(|it| !it.is_unresolved()));
         let next = limit.next_write(&context);
         if !next.dropped.is_empty() {
-            // The slots of dropped leases are free again. A request that was forgotten cannot start a pass itself.
+            // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass
+            // itself.
             self.work.pass(key);
         }
         self.work.requests(next.dropped);
@@ -76,7 +76,7 @@ impl Ledger {
         }
     }
 
-    /// A status that is not written as a whole gets its conditions alone, so that people see why.
+    /// Writes only the conditions of a status that must not be replaced, so that users can see why.
     fn say_why_not_written(&mut self, key: &LimitKey) {
         let now = self.context.now.server;
         let limit = self.context.limits.get_mut(key);

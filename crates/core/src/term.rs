@@ -1,21 +1,24 @@
-//! When this ledger may decide: it has been told to lead, and no status shows a term above its own.
+//! Leadership and epoch fencing: the ledger makes decisions only while it is the leader and has
+//! observed no later term.
 //!
-//! A follower only takes in events, so that it knows everything when it begins to lead, and forgets what has ended.
-//! If a status has a higher epoch, or the same epoch and another leader, this process may be deposed. Then it does
-//! nothing until its caller has read the Lease, found that this process still leads, and given it a higher epoch.
-//! These rules are not what keeps a slot from being granted twice. They keep a deposed leader from undoing what its
-//! successor does.
+//! A follower applies events, so that its state is current when it becomes the leader, and drops
+//! finished requests. A status with a higher epoch, or with the same epoch and a different leader,
+//! means that this process may have been deposed. The ledger then stays idle until its caller has
+//! read the Lease, confirmed that this process is still the leader, and supplied a higher epoch.
+//!
+//! These rules are not what prevents a slot from being granted twice. They prevent a deposed leader
+//! from undoing its successor's work.
 
 use super::Ledger;
 use super::data::bounds::EPOCH_AHEAD_MAX;
 use super::data::{Epoch, LimitKey, LimitState, Name, Uid};
 
-/// The term in which this process leads, and what it knows of other leaders' terms.
+/// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Term {
-    /// `None` while it follows.
+    /// The current epoch, or `None` for a follower.
     epoch: Option<Epoch>,
-    /// The least epoch in which every status that was seen can be written.
+    /// The lowest epoch that may overwrite every status observed so far.
     needed: Epoch,
 }
 
@@ -29,13 +32,13 @@ impl Default for Term {
 }
 
 impl Term {
-    /// No leader can have reached this epoch or a higher one.
+    /// Returns the lowest epoch that no leader can have reached.
     pub(super) fn horizon(&self) -> Epoch {
         let known = self.needed.max(self.epoch.unwrap_or_default());
         Epoch(known.0.saturating_add(EPOCH_AHEAD_MAX)).min(Epoch::MAX)
     }
 
-    /// Takes in the epoch that a status shows. The caller has checked that it is possible.
+    /// Records the epoch of a status. The caller must have checked that it is plausible.
     fn note(&mut self, status: &LimitState, process: &Name) {
         let (epoch, leader) = (status.epoch, status.leader.as_ref());
         let ours = epoch == Epoch(0) || leader == Some(process);
@@ -45,27 +48,28 @@ impl Term {
 }
 
 impl Ledger {
-    /// The term it leads in; `None` while it follows.
+    /// Returns the epoch of the current leadership term, or `None` for a follower.
     pub fn epoch(&self) -> Option<Epoch> {
         self.term.epoch
     }
 
-    /// The least epoch in which this process can write every status that it has seen.
+    /// Returns the lowest epoch in which this process may overwrite every status it has observed.
     pub fn epoch_needed(&self) -> Epoch {
         self.term.needed
     }
 
-    /// It was told to lead, and nothing shows that another process does.
+    /// Returns `true` if this process was made leader and has observed no evidence of a later
+    /// leader.
     pub fn leads(&self) -> bool {
         self.term.epoch >= Some(self.term.needed)
     }
 
-    /// A term begins, or its number is raised.
+    /// Starts a leadership term, or raises the epoch of the current one.
     pub(super) fn lead(&mut self, epoch: Epoch) {
         if self.term.epoch >= Some(epoch) {
             return;
         }
-        // Another controller may have led meanwhile.
+        // Another controller may have been the leader in the meantime.
         self.recounts.forget_list();
         let begins = self.term.epoch.is_none();
         self.term.epoch = Some(epoch);
@@ -92,7 +96,7 @@ impl Ledger {
         }
     }
 
-    /// Takes in the epoch that a limit's status shows, unless it is impossible.
+    /// Records the epoch in a limit's status, unless it is implausible.
     pub(super) fn note_epoch(&mut self, key: &LimitKey) {
         let limit = self.context.limits.get(key);
         let possible = limit.filter(|limit| !limit.is_epoch_absurd());
@@ -101,7 +105,7 @@ impl Ledger {
         }
     }
 
-    /// Checks impossible epochs again, because a higher epoch of our own raises the bound.
+    /// Rechecks implausible epochs, since raising our own epoch also raises the horizon.
     fn believe_more_epochs(&mut self) {
         let all = self.context.limits.iter();
         let absurd = all.filter(|(_, limit)| limit.is_epoch_absurd());
@@ -117,8 +121,8 @@ impl Ledger {
         }
     }
 
-    /// A follower looks at changed requests only to forget those that have ended and that no status names. So its
-    /// memory is bounded by what exists.
+    /// Drains the work queue as a follower, only dropping finished requests that no status names.
+    /// This bounds a follower's memory by the objects that exist.
     pub(super) fn follow(&mut self) {
         for uid in self.work.drop_all() {
             if self.requests.get(&uid).is_some_and(|it| it.is_over()) {

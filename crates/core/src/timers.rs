@@ -1,40 +1,42 @@
-//! When to look again: a table of deadlines.
+//! A deadline-ordered timer queue.
 //!
-//! A timer carries no decision: when it fires, its object is looked at in its current state. So timers are not
-//! cancelled, and one that fires without need is harmless. Only the timers of a forgotten request are removed,
-//! because with many short claims they would fill the memory.
+//! Timers are level-triggered: when one fires, its object is reconciled in its current state. A
+//! spurious timer is therefore harmless, and timers need no cancellation. The exception is the
+//! timers of a forgotten request, which would otherwise exhaust memory when there are many
+//! short-lived claims.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::data::{LimitKey, Tick, Uid};
 
-/// What to look at.
+/// The work to do when a timer fires.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) enum Timer {
-    /// A request: settling, time-out, retry.
+    /// Reconcile a request, for settling, a timeout or a retry.
     Request(Uid),
-    /// A limit: retry, number of waiting requests, idleness.
+    /// Reconcile a limit, for a retry, its waiting count or its idle timeout.
     Limit(LimitKey),
-    /// A limit: enough slots have come back with time for a waiting request, or a program may be asked for slots.
+    /// Run a queue pass for a limit: enough slots have refilled for a waiting request, or a claim
+    /// can be recalled.
     Level(LimitKey),
-    /// A waiting request: an event may have to say why.
+    /// Report why a request is waiting, if needed.
     Notice(Uid),
-    /// Summaries of events held back.
+    /// Emit summaries of suppressed events.
     Summary,
-    /// A list that failed and is asked for again.
+    /// Start a list that was delayed or has failed.
     Listing,
 }
 
-/// Timers by deadline.
+/// Pending timers, ordered by deadline.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Timers {
     due: BTreeSet<(Tick, Timer)>,
-    /// When timers of single requests are due.
+    /// The deadlines of each request's timers.
     of_requests: BTreeMap<Uid, Vec<Tick>>,
 }
 
 impl Timer {
-    /// The request that it is about.
+    /// Returns the request that this timer belongs to, if any.
     fn request(&self) -> Option<&Uid> {
         match self {
             Self::Request(uid) | Self::Notice(uid) => Some(uid),

@@ -1,22 +1,22 @@
-//! The work that is left: requests and limits to look at, timers, and effects for the caller.
+//! The ledger's work queue: requests and limits to reconcile, timers, and effects for the caller.
 //!
-//! Everything is level-triggered: events only mark requests and limits, which are later looked at in their current
-//! state. So a burst of events for one object costs one look. Sets are ordered, so that the same history has the same
-//! effects.
+//! The queue is level-triggered and deduplicating. Events only enqueue objects, which are later
+//! reconciled in their current state, so a burst of events for one object costs one reconcile. The
+//! sets are ordered so that the same history always produces the same effects.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::data::{Effect, LimitKey, Tick, Uid};
 use super::timers::{Timer, Timers};
 
-/// The work that is left.
+/// The ledger's pending work.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Work {
-    /// Requests to be looked at.
+    /// Requests to reconcile.
     requests: BTreeSet<Uid>,
-    /// Limits in which another request may be granted now.
+    /// Limits that may be able to grant another request.
     passes: BTreeSet<LimitKey>,
-    /// Limits that may have something to write or to read.
+    /// Limits that may need a write or a live read.
     limits: BTreeSet<LimitKey>,
     timers: Timers,
     effects: VecDeque<Effect>,
@@ -33,18 +33,18 @@ impl Work {
         self.requests.extend(uids);
     }
 
-    /// Marks a limit for a pass over its queues and for a write.
+    /// Enqueues a limit for both a queue pass and a write.
     pub(super) fn limit(&mut self, key: &LimitKey) {
         self.pass(key);
         self.write(key);
     }
 
-    /// Marks a limit for a pass over its queues, because a request may be granted now.
+    /// Enqueues a limit for a queue pass, because a request may have become grantable.
     pub(super) fn pass(&mut self, key: &LimitKey) {
         note(&mut self.passes, key);
     }
 
-    /// Marks a limit that may have something to write or to read.
+    /// Enqueues a limit that may need a write or a live read.
     pub(super) fn write(&mut self, key: &LimitKey) {
         note(&mut self.limits, key);
     }
@@ -62,13 +62,12 @@ impl Work {
         self.timers.forget(uid);
     }
 
-    /// A term begins: drops all timers, which are then set again.
+    /// Drops all timers at the start of a leadership term, which sets them again.
     pub(super) fn forget_timers(&mut self) {
         self.timers = Timers::default();
     }
 
-    /// Drops all work but the timers, because a follower does nothing. Returns the requests that were to be looked
-    /// at.
+    /// Drops all work except timers, for a follower. Returns the requests that were enqueued.
     pub(super) fn drop_all(&mut self) -> BTreeSet<Uid> {
         self.passes.clear();
         self.limits.clear();
@@ -84,7 +83,7 @@ impl Work {
         self.requests.pop_first()
     }
 
-    /// All limits that are marked for a pass over their queues.
+    /// Takes all limits that are enqueued for a queue pass.
     pub(super) fn next_passes(&mut self) -> Option<BTreeSet<LimitKey>> {
         (!self.passes.is_empty()).then(|| std::mem::take(&mut self.passes))
     }
@@ -101,19 +100,19 @@ impl Work {
         self.timers.pop_due(now)
     }
 
-    /// This request was marked and not looked at yet.
+    /// Returns `true` if the request is waiting to be reconciled.
     pub(super) fn has_request(&self, uid: &Uid) -> bool {
         self.requests.contains(uid)
     }
 
-    /// This limit was marked and not looked at yet.
+    /// Returns `true` if the limit is waiting to be reconciled.
     #[cfg(test)]
     pub(super) fn has_limit(&self, key: &LimitKey) -> bool {
         self.limits.contains(key)
     }
 }
 
-/// Adds a key. Most keys are there already, and are not cloned again.
+/// Inserts a key, avoiding the clone in the common case that it is already present.
 fn note(keys: &mut BTreeSet<LimitKey>, key: &LimitKey) {
     if !keys.contains(key) {
         keys.insert(key.clone());

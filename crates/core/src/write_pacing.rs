@@ -1,10 +1,11 @@
-//! When limits may write: bounds the number of writes a second that are only for people, and the bytes a second of
-//! large statuses.
+//! Paces status writes: bounds the rate of cosmetic writes and the bandwidth of large statuses.
 //!
-//! Both bounds apply to all limits together. Fields for people do not wait if a grant or a release is written anyway.
-//! A status is written as a whole, and etcd keeps old versions for minutes, so a limit with a thousand holders that
-//! changes all the time would fill etcd. A large status is therefore followed by a pause, and the next status
-//! contains all changes of that pause.
+//! Both bounds are shared by all limits. A cosmetic write changes only informational fields. Such
+//! changes are not delayed if a grant or release is being written anyway.
+//!
+//! A status is written whole and etcd retains old versions for minutes, so a busy limit with a
+//! thousand holders could fill etcd. A large status is therefore followed by a delay, and the next
+//! write batches all changes made during it.
 
 use super::data::bounds::{
     LARGE_STATUS_LEASES, LEASE_BYTES, SHOWN_AFTER, SHOWN_BURST, SHOWN_EVERY, STATUS_BYTES_PER_MS,
@@ -12,28 +13,30 @@ use super::data::bounds::{
 };
 use super::data::{Span, Tick};
 
-/// How much time all large statuses together may be ahead of their rate.
+/// The burst allowance of large statuses: how far ahead of their shared rate they may run.
 const LARGE_BURST: Span = Span::seconds(2);
 
-/// Turns that were given.
+/// Virtual clocks for the two write rates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Turns {
-    /// When the last turn would be if no turn had been given early.
+    /// When the last cosmetic write would have been scheduled without the burst allowance.
     shown: Tick,
-    /// Until when the bytes of large statuses are used up.
+    /// The time until which the bandwidth for large statuses is spent.
     large: Tick,
 }
 
 impl Turns {
-    /// The next turn of a limit in which only fields for people have changed. If there were few such turns lately, it
-    /// comes after a short delay. Usually a grant or a release is written in that time, and includes the change.
+    /// Schedules a cosmetic write and returns its time.
+    ///
+    /// If there have been few such writes recently, the delay is short. A grant or release is
+    /// usually written during the delay and carries the change.
     pub(super) fn next(&mut self, now: Tick) -> Tick {
         self.shown = self.shown.max(now).after(SHOWN_EVERY);
         let ahead = Span(SHOWN_EVERY.0.saturating_mul(SHOWN_BURST));
         Tick(self.shown.0.saturating_sub(ahead.0)).max(now.after(SHOWN_AFTER))
     }
 
-    /// A status with this many leases was written. Returns when the limit may write the next one.
+    /// Accounts for a written status with this many leases. Returns when the limit may write again.
     pub(super) fn after(&mut self, leases: usize, now: Tick) -> Tick {
         let beyond = leases.saturating_sub(LARGE_STATUS_LEASES);
         if beyond == 0 {
@@ -74,7 +77,7 @@ mod tests {
         assert_eq!(turns.after(LARGE_STATUS_LEASES, Tick(7)), Tick(7));
         let alone = turns.after(1_000, Tick(10_000)).0 - 10_000;
         assert_eq!(alone, 900 * LEASE_BYTES / STATUS_BYTES_PER_MS);
-        // With many limits at the same time, each write waits for the bytes of all.
+        // With many concurrent limits, each write waits for the shared bandwidth.
         let last = (0..100).map(|_| turns.after(1_000, Tick(10_000))).max();
         let bytes = 101 * 900 * LEASE_BYTES;
         let all = 10_000 + bytes / STATUS_BYTES_PER_MS_ALL - LARGE_BURST.0;

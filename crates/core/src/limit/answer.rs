@@ -1,16 +1,17 @@
-//! What follows from each outcome of a status write.
+//! Handles the outcome of a status write.
 //!
-//! | the API server says | what follows |
+//! | outcome | handling |
 //! |---|---|
-//! | applied | the object in the answer is taken in like any other news |
-//! | conflict | the changes are queued again, for the newer version |
-//! | a rule refuses it | the same, after a live read. At further refusals the batch is halved, down to one change |
-//! | no such object | the changes are queued again, after a live read |
-//! | refused | the changes are queued again, after a pause |
-//! | overloaded | the changes are queued again: nothing was done, and the time that the server asked for has passed |
-//! | no answer | the same bytes are sent once more; then a live read shows whether our batch was applied |
+//! | applied | observe the returned object like any other update |
+//! | conflict | requeue the changes for the newer version |
+//! | invalid | requeue after a live read; on repeated rejections, bisect the batch down to one change |
+//! | not found | requeue after a live read |
+//! | rejected | requeue with backoff |
+//! | overloaded | requeue; nothing was applied, and the delay that the server requested has passed |
+//! | no response | resend the same bytes once, then use a live read to check whether the batch was applied |
 //!
-//! No answer is an outcome of its own: the write may be applied, now or later, so nothing is concluded from it.
+//! A missing response is a distinct outcome. The write may have been applied or may be applied
+//! later, so nothing can be inferred from it.
 
 use super::{Answered, Applied, Doubt, Limit, Purpose};
 use crate::data::backoff::{back_off, back_off_unanswered};
@@ -18,7 +19,7 @@ use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, UNKNOWN_RESENDS_MAX};
 use crate::data::{Batch, LimitObject, Tick, WriteOutcome};
 
 impl Limit {
-    /// The status write of this batch was answered.
+    /// Handles the outcome of the status write for `batch`.
     pub(crate) fn answered(&mut self, batch: &Batch, outcome: WriteOutcome, now: Tick) -> Answered {
         let flight = self.flight.as_ref();
         let Some(flight) = flight.filter(|it| it.write.batch == *batch) else {
@@ -27,12 +28,12 @@ impl Limit {
         match outcome {
             WriteOutcome::Applied(object) => return Answered::Applied(object),
             WriteOutcome::Unknown => return self.send_again(),
-            // It was sent twice: the first may have been applied.
+            // The write was sent twice, so the first attempt may have been applied.
             WriteOutcome::Conflict if flight.resends > 0 => return self.doubt_flight(),
             WriteOutcome::Conflict => {
                 let base = flight.base;
-                // `next_write` compares this with the object as it is then, to see whether the spec or the last batch
-                // has changed.
+                // `next_write` compares this with the current object to detect whether the spec or
+                // the last batch has changed.
                 let status = &flight.write.status;
                 let of = (status.observed_generation, status.previous_batch.clone());
                 self.conflict_base = Some(of);
@@ -50,21 +51,21 @@ impl Limit {
         Answered::Requeued
     }
 
-    /// No writes for a while, longer with each refusal in a row.
+    /// Delays further writes, with a backoff that grows with each consecutive rejection.
     pub(super) fn note_refusal(&mut self, message: &str, now: Tick) {
         self.refusals = self.refusals.saturating_add(1);
         self.refusal = Some(message.into());
         self.no_write_before = now.after(back_off(self.refusals, self.key.name.as_str()));
     }
 
-    /// No writes for a moment: there was no answer.
+    /// Delays further writes briefly after a call got no response.
     pub(super) fn note_no_answer(&mut self, now: Tick) {
         self.refusals = self.refusals.saturating_add(1);
         let pause = back_off_unanswered(self.refusals, self.key.name.as_str());
         self.no_write_before = now.after(pause);
     }
 
-    /// The write under way was applied, and the server answered with this object.
+    /// Completes the in-flight write, which the server applied. `object` is the response.
     pub(crate) fn applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
         let flight = self.flight.take()?;
         let settled = self.is_confirmed_by(&flight, object);
@@ -74,7 +75,7 @@ impl Limit {
         self.batch_max = BATCH_CHANGES_MAX;
         self.written_at = now;
         self.open_wanted &= !flight.write.status.open;
-        // The caller takes in the object next. If the object is known already, only the sums have changed.
+        // The caller observes the object next. If it is already cached, only the usage has changed.
         if !self.is_news(object) {
             self.sum_up();
         }
@@ -108,16 +109,20 @@ impl Limit {
         Answered::Read
     }
 
-    /// A live read ends the doubt about a write: if the status carries its batch, it was applied. `None`: there is no
-    /// doubt.
+    /// Returns whether an in-doubt write was applied, given the object from a live read, or `None`
+    /// if no write is in doubt.
+    ///
+    /// The write was applied if the status carries its batch.
     pub(crate) fn was_applied(&self, object: &LimitObject) -> Option<bool> {
         let flight = self.flight.as_ref().filter(|flight| flight.doubtful)?;
         let batch = object.status.read().and_then(|it| it.batch.as_ref());
         Some(batch == Some(&flight.write.batch))
     }
 
-    /// One refusal may be a race with a change of the spec. From the second refusal on, the batch is halved until it
-    /// contains only the change that is refused.
+    /// Handles a write that failed validation.
+    ///
+    /// A single rejection may be a race with a spec change. From the second rejection on, the batch
+    /// is halved until it contains only the offending change.
     fn refused_by_rule(&mut self, message: &str, now: Tick) -> Answered {
         self.refusals = self.refusals.saturating_add(1);
         self.refusal = Some(message.into());
@@ -143,14 +148,14 @@ impl Limit {
         })
     }
 
-    /// The write is known not to have been applied: its changes are queued again.
+    /// Requeues the changes of an in-flight write that is known not to have been applied.
     pub(crate) fn requeue(&mut self) {
         if let Some(flight) = self.flight.take() {
             for (uid, lease) in flight.adds {
                 self.adds.entry(uid).or_insert(lease);
             }
             for (uid, leaving) in flight.removes {
-                // Another controller may have replaced the lease by one that is not void.
+                // Another controller may have replaced the lease with one that is not void.
                 if self.held.get(&uid) == Some(&leaving.lease) {
                     self.removes.insert(uid, leaving);
                 }
@@ -159,8 +164,8 @@ impl Limit {
         self.sum_up();
     }
 
-    /// Whether the limit need not be looked at before the next event: the server shows the status exactly as it was
-    /// sent, nothing is queued, and nothing in the status changes with time.
+    /// Returns `true` if the limit needs no reconcile before the next event: the server stored the
+    /// status exactly as sent, nothing is queued, and no status field depends on time.
     fn is_confirmed_by(&self, flight: &super::Flight, object: &LimitObject) -> bool {
         let status = &flight.write.status;
         let sent = object.status.read() == Some(status);

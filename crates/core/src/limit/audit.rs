@@ -1,4 +1,5 @@
-//! An independent recount of one limit, from its status: shares no code with the sums that decisions use.
+//! Consistency checks for one limit. They recompute usage from the status and share no code with
+//! `accounting.rs`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,11 +15,11 @@ fn size(amount: Amount) -> u128 {
     }
 }
 
-/// The number of the broken invariant (0: internal bookkeeping), and what is wrong.
+/// The number of the violated invariant (0 for internal bookkeeping) and a description.
 pub(crate) type Violation = (u8, String);
 
 impl Limit {
-    /// Everything that is wrong with the limit. Empty if all is right.
+    /// Returns all invariant violations in this limit.
     pub(crate) fn audit(&self) -> Vec<Violation> {
         let mut found = Vec::new();
         self.audit_sums(&mut found);
@@ -28,7 +29,7 @@ impl Limit {
         found
     }
 
-    /// The sums agree with the leases that are durable, queued and being written.
+    /// Checks that the usage totals match the durable, queued and in-flight leases.
     fn audit_sums(&self, found: &mut Vec<Violation>) {
         let key = &self.key;
         let Some(status) = self.seen.as_ref().and_then(|seen| seen.status.read()) else {
@@ -38,7 +39,7 @@ impl Limit {
         let mut namespaces: BTreeMap<&Uid, (&Name, bool)> = BTreeMap::new();
         for lease in status.leases.iter().chain(&status.adopted) {
             if holders.insert(&lease.uid, size(lease.amount)).is_some() {
-                found.push((2, format!("{key} names {} twice", lease.uid)));
+                found.push((2, format!("{key} lists {} twice", lease.uid)));
             }
             namespaces.insert(&lease.uid, (&lease.namespace, lease.amount.is_rate()));
         }
@@ -69,13 +70,19 @@ impl Limit {
             .map(|(namespace, sum)| (namespace, u128::from(*sum)))
             .eq(sums)
         {
-            found.push((0, format!("{key} counts {:?} by namespace", self.taken)));
+            found.push((
+                0,
+                format!("{key} has incorrect usage by namespace: {:?}", self.taken),
+            ));
         }
         let total: u128 = holders.values().sum();
         let taken = &self.taken;
         if total != u128::from(taken.units) || holders.len() != taken.holders {
             let by = holders.len();
-            found.push((0, format!("{key} counts {taken:?}, is {total} by {by}")));
+            found.push((
+                0,
+                format!("{key} has {taken:?}, expected {total} units and {by} holders"),
+            ));
         }
         let sent = flight.into_iter().flat_map(|flight| &flight.removes);
         let draining: u128 = self
@@ -86,24 +93,28 @@ impl Limit {
             .map(|(_, it)| size(it.lease.amount).saturating_sub(it.keeps.map_or(0, size)))
             .sum();
         if draining != u128::from(taken.draining) {
-            found.push((0, format!("{key} counts {taken:?}, is {draining} draining")));
+            found.push((
+                0,
+                format!("{key} has {taken:?}, expected {draining} draining"),
+            ));
         }
     }
 
-    /// Slots are kept for a doubtful holder only while it names the limit, so that it is looked at again.
+    /// Checks that slots are reserved for an unconfirmed holder only while it names the limit,
+    /// which ensures that it is reconciled again.
     fn audit_doubtful(&self, found: &mut Vec<Violation>) {
         for uid in self.adds.keys().filter(|uid| self.is_doubtful(uid)) {
             if !self.named_by.contains(uid) {
                 let key = &self.key;
                 found.push((
                     0,
-                    format!("{key} keeps slots for {uid}, which does not name it"),
+                    format!("{key} reserves slots for {uid}, which does not name it"),
                 ));
             }
         }
     }
 
-    /// A write that grants stays within the capacity.
+    /// Checks that an in-flight write with grants stays within the capacity.
     fn audit_write(&self, found: &mut Vec<Violation>) {
         let (Some(seen), Some(flight)) = (&self.seen, &self.flight) else {
             return;
@@ -127,11 +138,14 @@ impl Limit {
         let capacity = spec.map_or(0, |spec| u128::from(spec.capacity));
         if written > capacity {
             let key = &self.key;
-            found.push((1, format!("{key} is being granted {written} of {capacity}")));
+            found.push((
+                1,
+                format!("{key} is granting {written} units with a capacity of {capacity}"),
+            ));
         }
     }
 
-    /// The index of holders agrees with the status.
+    /// Checks that the holder index matches the status.
     fn audit_index(&self, found: &mut Vec<Violation>) {
         let key = &self.key;
         let Some(status) = self.seen.as_ref().and_then(|seen| seen.status.read()) else {
@@ -142,7 +156,10 @@ impl Limit {
         named.sort();
         named.dedup();
         if !named.into_iter().eq(self.held.keys()) {
-            found.push((0, format!("{key} has holders that are not its status's")));
+            found.push((
+                0,
+                format!("{key} has a holder index that differs from its status"),
+            ));
         }
         let exclusive =
             |uid: &Uid| self.held.get(uid).map(|it| it.amount) == Some(Amount::Exclusive);

@@ -1,25 +1,26 @@
-//! How the next status of a limit differs from the last one, which decides how long the write can wait.
+//! Classifies the difference between two statuses of a limit, which determines how long the write
+//! can wait.
 //!
-//! Compares two values. Whether there is a write is decided in `write.rs`.
+//! This module only compares. `write.rs` decides whether to write.
 
 use crate::data::LimitState;
 use crate::messages::SATURATED;
 
-/// The most urgent difference between the next status and the last one. The level is not compared here.
+/// The most urgent difference between the next status and the last one, ignoring the level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Change {
     Nothing,
-    /// The number of waiting requests.
+    /// Only the number of waiting requests differs.
     Count,
-    /// Fields that only people read.
+    /// Only informational fields differ.
     Shown,
-    /// Holders, tokens and other fields that controllers rely on. Their write cannot wait.
+    /// Holders, tokens or other fields that controllers rely on differ. The write cannot wait.
     Holders,
 }
 
 impl Change {
     pub(super) fn between(base: &LimitState, next: &LimitState) -> Self {
-        // All fields are named, so that a new field cannot be forgotten here.
+        // Destructure exhaustively, so that a new field cannot be overlooked.
         let LimitState {
             schema,
             observed_generation,
@@ -28,10 +29,10 @@ impl Change {
             leader,
             batch,
             previous_batch,
-            // It changes only together with the generation.
+            // Changes only together with the generation.
             slots: _,
             in_use,
-            // It follows from the holders and the level.
+            // Derived from the holders and the level.
             taken: _,
             waiting,
             workers,
@@ -69,7 +70,7 @@ impl Change {
     }
 }
 
-/// Whether all conditions are equal, apart from the one that follows from the level.
+/// Returns `true` if the conditions are equal, ignoring the one derived from the level.
 fn are_alike(base: &LimitState, next: &LimitState) -> bool {
     let follows = |kind: &str| next.taken.is_some() && kind == SATURATED;
     let [base, next] = [base, next].map(|it| it.conditions.iter());

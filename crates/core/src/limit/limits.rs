@@ -1,4 +1,4 @@
-//! All limits and locks by their keys, and the relation between a family and the limits of its workers.
+//! The map of all limits and locks, with lookups between families and their worker limits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl Limits {
         self.0.get_mut(key)
     }
 
-    /// The limit with this key, whether the object exists or not.
+    /// Returns the limit with this key, inserting a placeholder if it is unknown.
     pub(crate) fn at(&mut self, key: &LimitKey) -> &mut Limit {
         let new = || Limit::new(key.clone());
         self.0.entry(key.clone()).or_insert_with(new)
@@ -34,15 +34,17 @@ impl Limits {
         self.0.keys()
     }
 
-    /// The keys of the same kind and namespace as this one.
+    /// Returns the keys with the same kind and namespace as `key`.
     pub(crate) fn beside<'a>(&'a self, key: &'a LimitKey) -> impl Iterator<Item = &'a LimitKey> {
         let first = LimitKey::new(key.kind, key.namespace.clone(), "".into());
         let keys = self.0.range(first..).map(|(key, _)| key);
         keys.take_while(|it| it.kind == key.kind && it.namespace == key.namespace)
     }
 
-    /// The keys of the same kind and name in other namespaces. Each namespace with a limit or lock costs a search, so only
-    /// the first `searched` of them are looked at.
+    /// Returns the keys with the same kind and name in other namespaces.
+    ///
+    /// Each namespace that has a limit or lock costs one lookup, so only the first `max_namespaces`
+    /// are searched.
     pub(crate) fn namesakes(
         &self,
         key: &LimitKey,
@@ -54,7 +56,7 @@ impl Limits {
             let next = self.0.range(first..).next().map(|(key, _)| key);
             next.filter(|key| key.kind == kind)
         };
-        // No name lies between a namespace and the same with this character after it.
+        // Appending NUL yields the smallest name that sorts after this namespace.
         let after = move |last: &&LimitKey| from(format!("{}\0", last.namespace).into());
         let namespaces = std::iter::successors(from("".into()), after).take(searched);
         let there = namespaces.filter_map(move |it| {
@@ -65,7 +67,7 @@ impl Limits {
         there.filter(move |it| it.namespace != own)
     }
 
-    /// The very key that is in memory already, which is compared at a glance.
+    /// Returns the interned copy of `key`, which is cheaper to compare.
     pub(crate) fn own_key(&self, key: &LimitKey) -> LimitKey {
         let known = self.0.get_key_value(key);
         known.map_or(key, |(known, _)| known).clone()
@@ -78,42 +80,44 @@ impl Limits {
         }
     }
 
-    /// The limit that exists at this key.
+    /// Returns the limit with this key if its object exists.
     pub(crate) fn existing(&self, key: &LimitKey) -> Option<&Limit> {
         self.get(key).filter(|limit| limit.exists())
     }
 
-    /// The uid of the object at this key.
+    /// Returns the uid of the object with this key.
     pub(crate) fn uid(&self, key: &LimitKey) -> Option<&Uid> {
         Some(&self.get(key)?.object()?.uid)
     }
 
-    /// The family part of a limit's spec, if the limit is a family.
+    /// Returns the family section of a limit's spec, if the limit is a family.
     pub(crate) fn family(&self, key: &LimitKey) -> Option<&FamilySpec> {
         self.get(key)?.spec()?.family.as_ref()
     }
 
-    /// The family and the worker, if this is the key for a limit of a worker and the family exists.
+    /// Returns the family and worker name if `key` names a worker limit of an existing family.
     pub(crate) fn family_above(&self, key: &LimitKey) -> Option<(LimitKey, Name)> {
         key.parent()
             .filter(|(family, _)| self.family(family).is_some())
     }
 
-    /// Whether `worker` was created for a worker of `family`, which may have become a plain limit since.
+    /// Returns `true` if `worker` was created for `family`, which may have become a plain limit
+    /// since.
     pub(crate) fn is_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
         let object = self.get(worker).and_then(Limit::object);
         let owner = object.and_then(|object| object.owner.as_ref());
         owner.is_some_and(|owner| self.uid(family) == Some(&owner.uid))
     }
 
-    /// The same, also for a limit that was restored from a backup without its owner.
+    /// Like [`is_worker_of`](Self::is_worker_of), but also accepts a limit that was restored from a
+    /// backup without its owner.
     pub(crate) fn may_be_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
         let object = self.get(worker).and_then(Limit::object);
         let owner = object.and_then(|object| object.owner.as_ref());
         owner.is_some_and(Owner::is_lost) || self.is_worker_of(worker, family)
     }
 
-    /// The limits whose keys are those of workers of this family.
+    /// Returns the limits whose keys are worker keys of `family`.
     pub(crate) fn workers<'a>(
         &'a self,
         family: &'a LimitKey,
@@ -122,7 +126,7 @@ impl Limits {
         self.0.iter().filter(move |(key, _)| is_worker(key))
     }
 
-    /// Why the limit of a worker does not exist, although a request needs it.
+    /// Returns the reason why a worker limit that a request needs does not exist.
     pub(crate) fn why_no_worker(&self, family: &LimitKey, worker: &Name, key: &LimitKey) -> Cause {
         let reserved = self
             .get(family)
@@ -136,7 +140,7 @@ impl Limits {
         }
     }
 
-    /// The reason that an operator gave for setting aside the family of this worker's limit.
+    /// Returns the reason an operator gave for quarantining the family of this worker limit.
     pub(crate) fn family_set_aside(&self, worker: &LimitObject) -> Option<Arc<str>> {
         let owner = &worker.owner.as_ref()?.uid;
         let (family, _) = worker.key.parent()?;

@@ -1,25 +1,25 @@
-//! One limit or lock: what its status says, what is to be written into it, and what is free.
+//! The state of one limit or lock: its durable status, pending changes and free capacity.
 //!
-//! A limit knows its holders by their leases and never sees a request. Requests ask it questions and queue changes.
-//! The router passes on what the API server says, and asks the limit for its next write. Its fields are private to
-//! this folder.
+//! A limit knows its holders only through their leases and never accesses a request. Requests query
+//! it and queue changes. The ledger feeds it updates from the API server and polls it for its next
+//! write. Its fields are private to this module.
 //!
-//! | question | file |
+//! | module | responsibility |
 //! |---|---|
-//! | which holders have leases? | this file |
-//! | what is free, and what is to be written? | `sums.rs` |
-//! | what does a status contain? | `write.rs` |
-//! | when is it written? | `when.rs` |
-//! | what follows from each outcome of a write? | `answer.rs` |
-//! | when is a live read of it needed? | `read.rs` |
-//! | what does a new version change? | `news.rs` |
-//! | which slots come back with time? | `rate.rs` |
-//! | how much may one namespace hold? | `share.rs` |
-//! | why does it grant nothing? | `quarantine.rs` |
-//! | when is a worker's limit created, corrected, deleted? | `worker.rs` |
+//! | `mod.rs` | holders and their leases |
+//! | `accounting.rs` | usage totals and queued changes |
+//! | `write.rs` | the contents of the next status |
+//! | `write_urgency.rs` | when a status is written |
+//! | `write_outcome.rs` | handling the outcome of a write |
+//! | `live_read.rs` | when a live read is needed |
+//! | `observe.rs` | applying a new version |
+//! | `rate.rs` | refilling the slots of a rate limit |
+//! | `share.rs` | per-namespace bounds |
+//! | `quarantine.rs` | why a limit has stopped granting |
+//! | `worker.rs` | creating, updating and deleting worker limits |
 //!
-//! Slots are never counted from memory alone. `held` is the index of a status that the server has acknowledged or
-//! shown, and `taken` adds what is queued or being written. `audit.rs` counts the same again in another way.
+//! Slots are never counted from memory alone. `held` indexes a status that came from the server,
+//! and `usage` adds the queued and in-flight changes. `audit.rs` recomputes both independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,66 +67,71 @@ use write::Flight;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Limit {
     key: LimitKey,
-    /// Last version that the server has acknowledged or shown. `None`: no object of this name is known.
+    /// The latest version received from the server, or `None` if no object with this name is known.
     seen: Option<LimitObject>,
-    /// Index of the entries in `leases` and `adopted` of the status in `seen`.
+    /// Index of the `leases` and `adopted` entries in the status of `cached`.
     held: BTreeMap<Uid, Arc<Lease>>,
-    /// Leases to be written. Boxed, because a map has room for eleven entries when it has one.
+    /// Leases queued for writing. Boxed, because a `BTreeMap` allocates eleven entries at a time.
     adds: BTreeMap<Uid, Box<NewLease>>,
-    /// Leases to be removed or made smaller. Each entry applies only to the exact lease for which it was decided.
+    /// Leases queued for removal or shrinking. Each entry applies only to the exact lease it was
+    /// created for.
     removes: BTreeMap<Uid, Leaving>,
-    /// The write under way.
+    /// The status write in flight.
     flight: Option<Flight>,
     taken: Taken,
-    /// The level of used slots at some moment, by the clock of this process.
+    /// The level of used slots, timed by this process's clock.
     gauge: Gauge,
-    /// Batch of the last status that was computed here, and when. The level in that status is of that moment.
+    /// The batch of the last status computed here, and the time to which its level refers.
     composed: Option<(Batch, Tick)>,
     /// When the last write was applied.
     written_at: Tick,
-    /// When it may write a status in which only fields for people have changed, if it has asked for that.
+    /// When the limit may make a cosmetic write, if one is scheduled.
     turn: Option<Tick>,
-    /// It was to be reviewed while a write was under way. This is done when the write is answered.
+    /// Whether a reconcile was deferred until the in-flight write completes.
     look_again: bool,
-    /// A request waits for `open` to be written.
+    /// Whether a request is waiting for `open` to be written.
     open_wanted: bool,
     read: LiveRead,
     recount: Recount,
-    /// When it was first seen. `None` once the watch has shown it.
+    /// When the object was first observed, or `None` once the watch has delivered it.
     came_at: Option<Tick>,
-    /// Final state of the previous incarnation, if its deletion was watched.
+    /// The final state of the previous incarnation, if the watch delivered its deletion.
     former: Option<Former>,
-    /// No writes before then.
+    /// The earliest time for the next write.
     no_write_before: Tick,
-    /// Writes refused in a row.
+    /// The number of consecutive rejected writes.
     refusals: u32,
-    /// The last refusal, for the condition.
+    /// The last rejection message, reported in the condition.
     refusal: Option<Arc<str>>,
-    /// Most changes in the next write. Halved each time that a write is refused as invalid.
+    /// The maximum number of changes in the next write. Halved whenever a write is rejected as
+    /// invalid.
     batch_max: usize,
-    /// Generation and batch of the status from which the last write with a conflict was computed.
+    /// The generation and batch on which the last conflicting write was based.
     conflict_base: Option<(i64, Option<Batch>)>,
-    /// Conflicts in a row after which the spec and the last batch of a controller were still the same.
+    /// The number of consecutive conflicts in which neither the spec nor the last controller batch
+    /// had changed.
     idle_conflicts: u32,
-    /// Tokens up to here may have been given to a holder that the status does not show.
+    /// Tokens up to this one may have been issued to a holder that is missing from the status.
     tokens_from: Token,
-    /// Its status shows an epoch that no leader can have reached.
+    /// Whether the status has an epoch that no leader can have reached.
     epoch_absurd: bool,
-    /// The controller was stuck in a loop over this limit, and ignores it for a while.
+    /// Whether the loop guard has suspended this limit.
     endless: bool,
-    /// The last conditions that were sent without the rest of the status, and for which version.
+    /// The last conditions written without the rest of the status, and the version they were
+    /// written for.
     words: Option<(Version, Arc<Conditions>)>,
-    /// Its state as the limit of a worker.
+    /// State used only by worker limits.
     worker: Worker,
-    /// The reason that an operator gave for setting aside the family of this limit.
+    /// The reason an operator gave for quarantining this limit's family.
     family_set_aside: Option<Arc<str>>,
-    /// Of a family: workers whose limits are wanted.
+    /// For a family, the workers whose limits are needed.
     workers_wanted: BTreeSet<Name>,
-    /// Requests that are looked at again when it changes.
+    /// Requests to reconcile when this limit changes.
     named_by: BTreeSet<Uid>,
-    /// Of gone holders that are known only by their lease: when that lease is to be removed.
+    /// Removal deadlines for the leases of vanished holders that are known only through those
+    /// leases.
     settling: BTreeMap<Uid, Tick>,
-    /// When the remaining settling times were last written into the status.
+    /// When the remaining settle times were last written to the status.
     settling_noted: Option<Tick>,
 }
 
@@ -169,12 +174,12 @@ impl Limit {
         }
     }
 
-    /// Whether an object of this name is known.
+    /// Returns `true` if an object with this name is known.
     pub(crate) fn exists(&self) -> bool {
         self.seen.is_some()
     }
 
-    /// The last version that is known.
+    /// Returns the latest known version of the object.
     pub(crate) fn object(&self) -> Option<&LimitObject> {
         self.seen.as_ref()
     }
@@ -191,7 +196,7 @@ impl Limit {
         self.spec().map(|spec| spec.mode)
     }
 
-    /// How many units the limit has.
+    /// Returns the capacity in units.
     pub(crate) fn capacity(&self) -> Units {
         self.spec().map_or(0, |spec| spec.capacity)
     }
@@ -200,49 +205,50 @@ impl Limit {
         self.seen.as_ref().is_some_and(|seen| seen.deleting)
     }
 
-    /// It exists, and lets requests through without a lease.
+    /// Returns `true` if the limit exists and lets requests through without a lease.
     pub(crate) fn is_disabled(&self) -> bool {
         self.mode() == Some(Mode::Disabled)
     }
 
-    /// Its status says that pods are let through uncounted.
+    /// Returns `true` if the status records that pods are let through uncounted.
     pub(crate) fn is_open(&self) -> bool {
         self.status()
             .is_some_and(|status| status.open && !status.fenced)
     }
 
-    /// Grants without a lease, given because the limit is Disabled, are still valid.
+    /// Returns `true` if leaseless grants, made because the limit is Disabled, are still valid.
     pub(crate) fn lets_through(&self) -> bool {
         self.is_disabled() && self.set_aside().is_none()
     }
 
-    /// Some controller has written its status.
+    /// Returns `true` if any controller has written the status.
     pub(crate) fn was_ever_written(&self) -> bool {
         self.status().is_none_or(|status| status.batch.is_some())
     }
 
-    /// When it was seen first, if the watch has not shown it yet.
+    /// Returns when the object was first observed, if the watch has not delivered it yet.
     pub(crate) fn came_at(&self) -> Option<Tick> {
         self.came_at
     }
 
-    /// Notes that the watch has shown this object. Returns whether that is new.
+    /// Records that the watch has delivered this object. Returns `true` the first time.
     pub(crate) fn note_shown(&mut self, uid: &Uid) -> bool {
         let is_same = self.seen.as_ref().is_some_and(|seen| seen.uid == *uid);
         is_same && self.came_at.take().is_some()
     }
 
-    /// Running holders are counted: it may grant.
+    /// Returns `true` if the recount is complete, so the limit may grant.
     pub(crate) fn is_counted(&self) -> bool {
         self.recount == Recount::Done
     }
 
-    /// Its status may be written at all: it is understood, not of a later format, and of an epoch that is possible.
+    /// Returns `true` if the status may be overwritten: it parses, is not from a later schema
+    /// version, and has a plausible epoch.
     pub(crate) fn is_writable(&self) -> bool {
         !self.epoch_absurd && self.status().is_some_and(|status| !status.is_later())
     }
 
-    /// The limit still grants, so a lease that is only queued can still be written.
+    /// Returns `true` if the limit is still granting, so a queued lease can still be written.
     pub(crate) fn still_grants(&self) -> bool {
         self.mode() == Some(Mode::Active)
             && self.is_counted()
@@ -250,68 +256,71 @@ impl Limit {
             && !self.is_deleting()
     }
 
-    /// An operator has released this holder: it has ended, or its slots are to be free even if it runs.
+    /// Returns `true` if an operator has released this holder, because it has terminated or its
+    /// slots are to be freed regardless.
     pub(crate) fn is_released(&self, uid: &Uid) -> bool {
         let released = self.seen.as_ref().map(|seen| &seen.released);
         released.is_some_and(|released| released.contains(uid))
     }
 
-    /// The durable lease of this holder.
+    /// Returns the durable lease of this holder.
     pub(crate) fn lease(&self, uid: &Uid) -> Option<&Lease> {
         self.held.get(uid).map(|lease| &**lease)
     }
 
-    /// The holders that have a durable lease.
+    /// Returns the holders that have a durable lease.
     pub(crate) fn holders(&self) -> impl ExactSizeIterator<Item = &Uid> {
         self.held.keys()
     }
 
-    /// The lease of this holder is to be removed with the next write.
+    /// Returns `true` if this holder's lease is queued for removal.
     pub(crate) fn is_leaving(&self, uid: &Uid) -> bool {
         let leaving = self.removes.get(uid);
         leaving.is_some_and(|leaving| leaving.keeps.is_none())
     }
 
-    /// A lease for this holder is queued.
+    /// Returns `true` if a lease for this holder is queued.
     pub(crate) fn has_queued(&self, uid: &Uid) -> bool {
         self.adds.contains_key(uid)
     }
 
-    /// Slots are kept for this holder until it is known whether it runs.
+    /// Returns `true` if slots are reserved for this holder pending confirmation that it is
+    /// running.
     pub(crate) fn is_doubtful(&self, uid: &Uid) -> bool {
         self.adds.get(uid).is_some_and(|lease| lease.is_doubtful)
     }
 
-    /// A write under way may still create a lease for this holder.
+    /// Returns `true` if the in-flight write may still create a lease for this holder.
     pub(crate) fn may_write(&self, uid: &Uid) -> bool {
         let flight = self.flight.as_ref();
         flight.is_some_and(|flight| flight.adds.contains_key(uid))
     }
 
-    /// What is used outside Sluice, if that is reported.
+    /// Returns the reported usage outside Sluice, if any.
     pub(crate) fn outside(&self) -> Option<Outside> {
         self.seen.as_ref()?.counted_outside()
     }
 
-    /// Units for Sluice: all that are not used outside.
+    /// Returns the capacity minus the usage outside Sluice.
     fn room(&self) -> Units {
         let outside = self.outside().map_or(0, |outside| outside.units);
         self.capacity().saturating_sub(outside)
     }
 
-    /// Units that are free now: not held, not about to be held, not used outside Sluice, and not used up until time brings them
-    /// back.
+    /// Returns the units that are free now: not held, about to be held, used outside Sluice or
+    /// waiting to be refilled.
     pub(crate) fn free(&self, now: Tick) -> Units {
         let taken = self.taken.units.saturating_add(self.used_up(now));
         self.room().saturating_sub(taken)
     }
 
-    /// Units that are held although there is no room for them.
+    /// Returns the units held in excess of the usable capacity.
     pub(crate) fn excess(&self) -> Units {
         self.taken.units.saturating_sub(self.room())
     }
 
-    /// A program may not reuse what it holds here for another acquisition, because a new request would have to wait.
+    /// Returns `true` if a client must not reuse its lease for another acquisition, because a new
+    /// request would have to wait.
     pub(crate) fn forbids_reuse(&self, uid: &Uid, purpose: ReusePurpose) -> bool {
         let lease = self.held.get(uid);
         let is_outdated = lease.is_some_and(|lease| match purpose {
@@ -328,7 +337,8 @@ impl Limit {
             || self.quarantine().is_some()
     }
 
-    /// Asks for a status that says that pods are let through uncounted. The pods wait for it.
+    /// Requests a status write that sets `open`. Pods are let through uncounted only after that
+    /// write.
     pub(crate) fn open_up(&mut self) {
         self.open_wanted |= !self.is_open();
     }
@@ -337,33 +347,36 @@ impl Limit {
         &self.recount
     }
 
-    /// Sets the step of its recount, as `recount.rs` decides. Returns the previous step.
+    /// Sets the recount phase, as driven by `ledger/recount.rs`. Returns the previous phase.
     pub(crate) fn set_recount(&mut self, recount: Recount) -> Recount {
         std::mem::replace(&mut self.recount, recount)
     }
 
-    /// Final state of the previous incarnation, if known: which holders it may have told of a grant.
+    /// Returns the final state of the previous incarnation, if known, which lists the holders it
+    /// may have granted.
     pub(crate) fn former(&self) -> Option<&Former> {
         self.former.as_ref()
     }
 
-    /// Returns whether more holders run than a status can list. If so, the limit's condition says that.
+    /// Returns `true` if more holders are running than a status can list, and if so reports that in
+    /// the limit's condition.
     pub(crate) fn refuse_running(&mut self, running: usize) -> bool {
         self.sum_up();
         let too_many = running.max(self.taken.holders) > LEASES_MAX;
         if too_many {
-            let why = format!("{running} holders run, more than {LEASES_MAX}");
+            let why =
+                format!("{running} holders are running, more than the maximum of {LEASES_MAX}");
             self.refusal = Some(why.into());
         }
         too_many
     }
 
-    /// Requests that are looked at again when it changes.
+    /// Returns the requests to reconcile when this limit changes.
     pub(crate) fn named_by(&self) -> &BTreeSet<Uid> {
         &self.named_by
     }
 
-    /// Sets whether this request is looked at again when the limit changes.
+    /// Sets whether this request is reconciled when the limit changes.
     pub(crate) fn set_named_by(&mut self, uid: &Uid, named: bool) {
         if named {
             self.named_by.insert(uid.clone());

@@ -1,8 +1,8 @@
-//! Takes in what the API server shows of a limit: what that changes for the limit, and which requests it concerns.
+//! Applies a version of a limit from the API server, and reports which requests are affected.
 //!
-//! This module decides nothing about holders. The caller first checks whether a version is newer
-//! ([`Limit::is_news`]). Only a live read takes a limit back to an older version, as if it had been deleted and
-//! created again.
+//! This module makes no decisions about holders. The caller first checks that the version is newer
+//! ([`Limit::is_newer`]). Only a live read can roll a limit back to an older version, which is
+//! treated as a deletion followed by a creation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +11,16 @@ use super::{Changes, Former, Limit, Recount};
 use crate::data::{Admits, Epoch, FamilySpec, LimitObject, LimitState, Name, Tick, Uid, Units};
 
 impl Limit {
-    /// This version is newer than the one that is known.
+    /// Returns `true` if `object` is newer than the cached version.
     pub(crate) fn is_news(&self, object: &LimitObject) -> bool {
         let seen = self.seen.as_ref();
         seen.is_none_or(|seen| object.version > seen.version)
     }
 
-    /// Takes in this version. Epochs from `horizon` on are impossible. `family_set_aside` is the reason that an
-    /// operator gave for setting aside the family of this limit.
+    /// Applies a new version.
+    ///
+    /// Epochs at or above `horizon` are implausible. `family_quarantine` is the reason an operator
+    /// gave for quarantining this limit's family.
     pub(crate) fn see(
         &mut self,
         object: LimitObject,
@@ -65,27 +67,28 @@ impl Limit {
         changes
     }
 
-    /// Begins or ends the recount, by what the new version says. Returns whether it did one of these.
+    /// Starts or completes the recount according to the new version. Returns `true` if it did
+    /// either.
     fn follow_recount(&mut self, object: &LimitObject, is_edited: bool, process: &Name) -> bool {
         let flags = |status: &LimitState| (status.fenced, status.open);
         let (was_counted, was_open) = self.status().map(flags).unwrap_or_default();
         let status = object.status.read();
         let (is_counted, is_open) = status.map(|status| flags(status)).unwrap_or_default();
-        // The holders of the former incarnation matter only to the first recount. A recount after `open` concerns all
-        // requests.
+        // The holders of the previous incarnation matter only to the first recount. A recount after
+        // `open` covers all requests.
         if is_counted || is_open {
             self.former = None;
         }
-        // The limit may have been Disabled since a recount began, perhaps for a moment that was not shown. Then the
-        // list of that recount is too old, because pods may have been let through since. Pods are let through only
-        // after a status says `open`. So an edit matters only if another process may have written such a status that
-        // was not shown here.
+        // The limit may have been Disabled since a recount started, perhaps too briefly to be
+        // observed. Pods may then have been let through, which makes that recount's list stale.
+        // Pods are let through only after a status sets `open`, so an edit matters only if another
+        // process may have written such a status without this one observing it.
         let leader = status.and_then(|status| status.leader.as_ref());
         let missed = is_edited && leader != Some(process);
         let begins =
             !is_counted && (was_counted || self.is_counted() || (is_open && !was_open) || missed);
-        // A holder that was found running during the last write of the recount is not in that write, so it is looked
-        // at again.
+        // A holder found running during the recount's final write is missing from that write, so it
+        // must be reconciled again.
         let ended = is_counted && !self.is_counted();
         if is_counted {
             self.recount = Recount::Done;
@@ -95,18 +98,19 @@ impl Limit {
         begins || ended
     }
 
-    /// Checks the epoch in its status. If no leader can have reached it, only this limit stops granting.
+    /// Validates the epoch in the status. An epoch that no leader can have reached stops only this
+    /// limit from granting.
     pub(crate) fn judge_epoch(&mut self, horizon: Epoch) {
         let epoch = self.status().map(|status| status.epoch);
         self.epoch_absurd = epoch.is_some_and(|epoch| epoch >= horizon);
     }
 
-    /// Its status shows an epoch that no leader can have reached.
+    /// Returns `true` if the status has an epoch that no leader can have reached.
     pub(crate) fn is_epoch_absurd(&self) -> bool {
         self.epoch_absurd
     }
 
-    /// Updates the index of holders from the status shown.
+    /// Rebuilds the holder index from the status of `object`.
     fn index(&mut self, object: &LimitObject, changes: &mut Changes) {
         let Some(status) = object.status.read() else {
             return;
@@ -141,7 +145,7 @@ impl Limit {
         }
     }
 
-    /// Another object has this name now, or none has. Drops everything that was queued or sent for the former object.
+    /// Drops all queued and in-flight changes after the object was replaced or deleted.
     fn begin_incarnation(&mut self, changes: &mut Changes) {
         let queued = std::mem::take(&mut self.adds).into_keys();
         let sent = self.flight.take().map(|flight| flight.adds);
@@ -160,7 +164,7 @@ impl Limit {
         self.worker.idle_since = None;
     }
 
-    /// The object no longer exists. `former` is its final state, if that was seen.
+    /// Handles the deletion of the object. `tombstone` is its final state, if that was observed.
     pub(crate) fn vanish(&mut self, former: Option<Former>) -> Changes {
         let mut changes = Changes {
             is_other: true,
@@ -171,7 +175,7 @@ impl Limit {
         self.begin_incarnation(&mut changes);
         let seen = self.seen.take();
         changes.set_aside = seen.is_some_and(|seen| seen.set_aside.is_some());
-        // A final state without holders is not kept if no request names the limit.
+        // A tombstone without holders is retained only if a request names the limit.
         let matters = |it: &Former| !it.holders.is_empty() || !self.named_by.is_empty();
         self.former = former.filter(matters);
         changes.left = std::mem::take(&mut self.held).into_keys().collect();
@@ -179,8 +183,8 @@ impl Limit {
         changes
     }
 
-    /// Whether it can be forgotten: the object does not exist, no request names it, and its last state does not
-    /// matter.
+    /// Returns `true` if this entry can be dropped: the object does not exist, no request names it,
+    /// and its final state is irrelevant.
     pub(super) fn is_idle(&self) -> bool {
         self.seen.is_none()
             && self.named_by.is_empty()
@@ -207,7 +211,7 @@ fn owner_of(object: &LimitObject) -> Option<&Uid> {
 }
 
 impl Former {
-    /// What matters of the final state of a deleted object.
+    /// Creates a tombstone from the final status of a deleted object.
     pub(crate) fn of(status: &LimitState) -> Self {
         let holders = status.entries();
         Self {

@@ -1,4 +1,4 @@
-//! What follows from the answers to status writes.
+//! Tests for handling the outcomes of status writes.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const NOW: Now = Now {
     server: Micros(1_000_000),
 };
 
-/// A leader that knows a limit of one slot, and has sent the write of pod a's lease.
+/// Returns a leader that has a one-slot limit and has sent the write of pod a's lease.
 fn granting_a() -> (Ledger, StatusWrite) {
     let mut ledger = follower();
     let mut gpu = server::created(limit("gpu"), "uid-gpu".into(), Version(1), limit_spec(1));
@@ -26,11 +26,11 @@ fn granting_a() -> (Ledger, StatusWrite) {
     ledger.handle(NOW, Command::Lead { epoch: Epoch(1) });
     let seen = pod("a", "gpu=1");
     ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
-    let write = only_write(&mut ledger).expect("it writes the lease");
+    let write = only_write(&mut ledger).expect("the lease is written");
     (ledger, write)
 }
 
-/// The status write that is asked for now; whatever else is asked for stays unanswered.
+/// Drains the pending effects and returns the status write among them. The others get no response.
 fn only_write(ledger: &mut Ledger) -> Option<StatusWrite> {
     let effects = std::iter::from_fn(|| ledger.poll_effect());
     let mut writes = effects.filter_map(|effect| match effect {
@@ -38,27 +38,27 @@ fn only_write(ledger: &mut Ledger) -> Option<StatusWrite> {
         _ => None,
     });
     let write = writes.next();
-    assert!(writes.next().is_none(), "one at a time");
+    assert!(writes.next().is_none(), "only one write is in flight");
     write
 }
 
-/// The limit as the ledger knows it.
+/// Returns the ledger's cached copy of the limit.
 fn known(ledger: &Ledger) -> LimitObject {
     let limit = ledger.context.limits.get(&limit("gpu"));
     let object = limit.and_then(|limit| limit.object());
-    object.cloned().expect("it is known")
+    object.cloned().expect("the limit is cached")
 }
 
 fn answer(ledger: &mut Ledger, write: &StatusWrite, outcome: WriteOutcome) {
-    let answer = Command::StatusWritten {
+    let command = Command::StatusWritten {
         limit: write.limit.clone(),
         batch: write.batch.clone(),
         outcome,
     };
-    ledger.handle(NOW, answer);
+    ledger.handle(NOW, command);
 }
 
-/// The server's answer: it has written this status.
+/// Responds that the server applied `write`.
 fn applied(ledger: &mut Ledger, write: &StatusWrite, change: impl FnOnce(&mut LimitObject)) {
     let mut object = known(ledger);
     object.version = Version(object.version.0 + 1);
@@ -77,21 +77,21 @@ fn a_write_that_was_applied_as_it_was_sent_leaves_nothing_to_look_at() {
     assert_eq!(write.status.leases.len(), 1);
     applied(&mut ledger, &write, |_| {});
     assert!(!is_looked_at(&ledger));
-    assert!(ledger.work.has_request(&"uid-a".into()), "it is to be told");
+    assert!(ledger.work.has_request(&"uid-a".into()), "the gate is next");
 }
 
-/// The server did nothing, so nothing has to be read, and the next write is a new one.
+/// The server applied nothing, so no read is needed and the next write is a new batch.
 #[test]
 fn what_an_overloaded_server_rejects_is_sent_again_without_a_read() {
     let (mut ledger, write) = granting_a();
     answer(&mut ledger, &write, WriteOutcome::Busy);
-    assert_eq!(ledger.poll_effect(), None, "it rests for a moment");
+    assert_eq!(ledger.poll_effect(), None, "the limit backs off");
     let later = Now {
         tick: NOW.tick.after(BACKOFF_MIN),
         ..NOW
     };
     ledger.handle(later, Command::Tick);
-    let again = only_write(&mut ledger).expect("it writes the lease");
+    let again = only_write(&mut ledger).expect("the lease is written");
     assert_ne!(again.batch, write.batch);
     applied(&mut ledger, &again, |_| {});
 
@@ -116,8 +116,8 @@ fn what_an_overloaded_server_rejects_is_sent_again_without_a_read() {
     assert_eq!(next_patch(&mut ledger), PatchKind::OpenGate);
 }
 
-/// The precondition is sent again as well: the status was computed from that generation of the spec, not from a later
-/// one.
+/// The precondition must be resent too: the status was computed from that generation of the spec,
+/// not from a later one.
 #[test]
 fn a_write_without_an_answer_is_sent_again_as_it_was() {
     let (mut ledger, mut write) = granting_a();
@@ -127,11 +127,11 @@ fn a_write_without_an_answer_is_sent_again_as_it_was() {
         gpu.generation += edits;
         ledger.handle(NOW, Command::LimitSeen(Box::new(gpu.clone())));
     };
-    // Another writer changes the object all the time, but nothing that the status depends on.
+    // Another writer keeps changing the object, but no field that the status depends on.
     while let Guard::Version(_) = write.guard {
         show(&mut ledger, 0);
         answer(&mut ledger, &write, WriteOutcome::Conflict);
-        write = only_write(&mut ledger).expect("it tries again");
+        write = only_write(&mut ledger).expect("the write is retried");
     }
     show(&mut ledger, 1);
     answer(&mut ledger, &write, WriteOutcome::Unknown);
@@ -143,15 +143,19 @@ fn a_pod_that_comes_during_a_write_is_counted_by_the_next() {
     let (mut ledger, write) = granting_a();
     let seen = pod("b", "gpu=1");
     ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
-    assert_eq!(only_write(&mut ledger), None, "one is under way");
+    assert_eq!(only_write(&mut ledger), None, "a write is in flight");
     applied(&mut ledger, &write, |_| {});
-    assert_eq!(only_write(&mut ledger), None, "a grant may carry it soon");
+    assert_eq!(
+        only_write(&mut ledger),
+        None,
+        "a grant may carry the change"
+    );
     let later = Now {
         tick: NOW.tick.after(SHOWN_AFTER),
         ..NOW
     };
     ledger.handle(later, Command::Tick);
-    let next = only_write(&mut ledger).expect("it says that one waits");
+    let next = only_write(&mut ledger).expect("the waiting count is written");
     assert_eq!((next.status.waiting, next.status.in_use), (1, 1));
 }
 
@@ -181,18 +185,18 @@ fn a_status_of_a_later_format_gets_its_conditions_alone() {
     later.schema = bounds::STATUS_SCHEMA + 1;
     for (version, status) in [
         (10, Parsed::Read(Arc::new(later))),
-        (20, Parsed::Broken("it has a colour".into())),
+        (20, Parsed::Broken("unknown field".into())),
     ] {
         object.version = Version(version);
         object.status = status;
         let seen = Command::LimitSeen(Box::new(object.clone()));
         ledger.handle(NOW, seen.clone());
-        let words = only_words(&mut ledger).expect("people are told");
+        let words = only_words(&mut ledger).expect("the conditions are written");
         let reason = |kind: &str| words.conditions.get(kind).map(|it| it.reason.to_string());
         assert_eq!(words.version, object.version);
         assert_eq!(reason("Ready").as_deref(), Some("Quarantined"));
         assert_eq!(reason("Quarantined").as_deref(), Some("NotUnderstood"));
-        // The limit keeps its holder, and the server shows what was written.
+        // The limit keeps its holder, and the watch delivers the written conditions.
         let limit = ledger.context.limits.get(&write.limit).unwrap();
         assert_eq!(limit.holders().count(), 1);
         object.version = Version(version + 1);
@@ -204,7 +208,7 @@ fn a_status_of_a_later_format_gets_its_conditions_alone() {
     }
 }
 
-/// The conditions that are to be written, and nothing else of a status.
+/// Returns the pending conditions-only write, asserting that no full status is written.
 fn only_words(ledger: &mut Ledger) -> Option<LimitWords> {
     let effects = std::iter::from_fn(|| ledger.poll_effect());
     let mut words = effects.filter_map(|effect| match effect {

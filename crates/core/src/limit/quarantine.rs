@@ -1,10 +1,12 @@
-//! Limits that grant nothing for a while: those that cannot be understood, and those that an operator set aside.
+//! Quarantine: a limit stops granting while it is invalid, or at an operator's request.
 //!
-//! A limit that cannot be understood leaves quarantine when it is corrected. An operator sets a limit aside with the
-//! annotation `sluice.dev/quarantine`, after a restore that the controller cannot detect. Such a limit leaves
-//! quarantine when the annotation is removed. Its status says `fenced: false` until then, so the leading controller
-//! recounts it like a new incarnation before it grants. Quarantine never decides which holders have slots. Tested by
-//! the stories, the histories, and `tests/it/recovery`.
+//! An invalid limit leaves quarantine when it is corrected. An operator quarantines a limit with
+//! the `sluice.dev/quarantine` annotation, after a restore that the controller cannot detect, and
+//! lifts the quarantine by removing the annotation. Until then the status has `fenced: false`, so
+//! the leader recounts the limit like a new incarnation before granting again.
+//!
+//! Quarantine never changes which holders have slots. Tested by the golden scenarios, the random
+//! histories and `tests/it/recovery`.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use crate::data::{LimitState, LimitWords, Micros, Parsed, Token, later_format};
 use crate::messages::{Quarantine, describe_quarantine};
 
 impl Limit {
-    /// Why it grants nothing, however many slots are free.
+    /// Returns the reason why the limit is not granting regardless of free slots, if any.
     pub(crate) fn quarantine(&self) -> Option<Quarantine> {
         let seen = self.seen.as_ref()?;
         if let Some(said) = self.set_aside() {
@@ -23,45 +25,50 @@ impl Limit {
             return Some(Quarantine::SetAside(said, key));
         }
         if self.endless {
-            let why = "the controller got stuck on this object. This is a bug in Sluice; it tries again within a minute";
+            let why = "the controller detected a reconcile loop on this object. This is a bug in Sluice; the controller will retry within a minute";
             return Some(Quarantine::NotUnderstood(why.into()));
         }
         if let Parsed::Broken(why) = &seen.spec {
-            let why = format!("its spec cannot be used: {why}");
+            let why = format!("invalid spec: {why}");
             return Some(Quarantine::NotUnderstood(why.into()));
         }
         let why = match &seen.status {
-            Parsed::Broken(why) => format!("its status cannot be read: {why}"),
+            Parsed::Broken(why) => format!("cannot parse status: {why}"),
             Parsed::Read(status) => self.distrust(status)?,
         };
         Some(Quarantine::NotUnderstood(why.into()))
     }
 
-    /// The reason that an operator gave for setting aside this limit or its family.
+    /// Returns the reason an operator gave for quarantining this limit or its family.
     pub(crate) fn set_aside(&self) -> Option<Arc<str>> {
         let own = self.seen.as_ref().and_then(|seen| seen.set_aside.clone());
         own.or_else(|| self.family_set_aside.clone())
     }
 
-    /// Sets whether the controller ignores the limit for a while, because it was stuck in a loop over it.
+    /// Sets whether the loop guard has suspended this limit.
     pub(crate) fn set_endless(&mut self, endless: bool) {
         self.endless = endless;
     }
 
-    /// Sets the reason that an operator gave for setting aside its family. Returns whether that is new.
+    /// Sets the reason an operator gave for quarantining this limit's family. Returns `true` if it
+    /// changed.
     pub(crate) fn set_family_aside(&mut self, said: Option<Arc<str>>) -> bool {
         let is_news = self.family_set_aside != said;
         self.family_set_aside = said;
         is_news
     }
 
-    /// Conditions that say why the limit grants nothing, for a status that is not written as a whole. `None` if the
-    /// status has them already. They are sent at most once for each version of the object.
+    /// Returns a conditions-only write that reports the quarantine, for a status that must not be
+    /// replaced.
+    ///
+    /// Returns `None` if the status already has these conditions. At most one such write is sent
+    /// per version of the object.
     pub(crate) fn words(&mut self, now: Micros) -> Option<Box<LimitWords>> {
         let why = self.quarantine()?;
         let seen = self.seen.as_ref()?;
         let (told_at, told) = self.words.clone().unzip();
-        // The conditions in an unreadable status are not known, so the last ones that were sent are assumed.
+        // The conditions of an unparsable status are unknown, so assume the ones that were last
+        // sent.
         let shown = match &seen.status {
             Parsed::Read(status) => Arc::clone(&status.conditions),
             Parsed::Broken(_) => told.unwrap_or_default(),
@@ -70,29 +77,29 @@ impl Limit {
         if conditions == shown || told_at == Some(seen.version) {
             return None;
         }
-        let words = LimitWords {
+        let write = LimitWords {
             limit: self.key.clone(),
             uid: seen.uid.clone(),
             version: seen.version,
             conditions,
         };
-        self.words = Some((words.version, Arc::clone(&words.conditions)));
-        Some(Box::new(words))
+        self.words = Some((write.version, Arc::clone(&write.conditions)));
+        Some(Box::new(write))
     }
 
-    /// Why a status must not be used although it can be read.
+    /// Returns the reason why a well-formed status must not be used, if any.
     fn distrust(&self, status: &LimitState) -> Option<String> {
         if status.is_later() {
             let why = later_format(status.schema);
-            return Some(format!("its status is left alone: {why}"));
+            return Some(format!("unsupported status: {why}"));
         }
         if self.epoch_absurd {
             return Some(format!(
-                "status.epoch is {}, which is not possible; delete the object and create it again, and the running pods are counted",
+                "invalid status.epoch {}: no leader can have reached it; delete and recreate the object, and its running pods will be recounted",
                 status.epoch.0
             ));
         }
         (status.last_token >= Token::MAX)
-            .then(|| "its tokens are used up: status.lastToken has reached 2^52".to_owned())
+            .then(|| "fencing tokens exhausted: status.lastToken has reached 2^52".to_owned())
     }
 }

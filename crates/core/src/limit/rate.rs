@@ -1,53 +1,57 @@
-//! Slots that come back with time, on a limit with `spec.decay`. Its level is what was used and has not come back
-//! yet.
+//! Rate limits (`spec.decay`), implemented as a leaky bucket whose level counts the used slots that
+//! have not been refilled yet.
 //!
-//! With a period of P milliseconds, a slot has P parts, and `decay.slots` parts come back each millisecond. So all
-//! numbers are whole, and no fraction is ever lost (docs/internals/design.md 5.6). A take for a rate is first written
-//! as an entry like a lease. Once its request was told, a write removes the entry and adds its slots to the level.
-//! The end of a holder does the same. The level falls by the clock of this process: from the moment for which it was
-//! computed if this process wrote it, else from when this process first saw it. What came back before that is lost,
-//! but nothing is given twice.
+//! With a period of P milliseconds, a slot consists of P parts, and `decay.slots` parts are
+//! refilled each millisecond. All arithmetic is therefore in integers and never loses a fraction
+//! (docs/internals/design.md, section 5.6).
 //!
-//! A program that takes often holds some of the slots, and the same part of what comes back (`Lease::comes_back`). It
-//! counts its takes itself. The level falls only by the rest of the decay, so that all programs together never take
-//! more than one alone could.
+//! A take from a rate limit is first written as a lease entry. Once the request's gate is open,
+//! another write removes the entry and adds its slots to the level. The same happens when a holder
+//! terminates. The level drains by this process's clock, starting from when it was computed if this
+//! process wrote it, and otherwise from when it was first observed. Any earlier refill is lost, but
+//! no slot is granted twice.
 //!
-//! `queue/pass.rs` decides which request is granted. Tested in `rate_tests/`, by a story in `tests/scenarios`, and on
-//! a real control plane in `tests/it`.
+//! A client that takes frequently holds an allotment: some of the slots and the same fraction of
+//! the refill rate (`Lease::comes_back`). It meters its own takes. The level drains only at the
+//! remaining rate, so all clients together never take more than a single client could.
+//!
+//! `queue/pass.rs` decides which request is granted. Tested in `rate/tests/`, by a scenario in
+//! `tests/scenarios`, and on a real control plane in `tests/it`.
 
 use super::Limit;
 use crate::data::bounds::{LEVEL_PARTS_MAX, LEVEL_SHOWN_STEPS};
 use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Units};
 
-/// A level, the time for which it counts by this process's clock, and how fast it falls.
+/// A level, the local time at which it was measured, and its drain rate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Gauge {
     pub(super) level: Level,
     pub(super) at: Tick,
-    /// How fast slots come back to the limit itself. `None`: they do not.
+    /// The refill rate of the limit itself, or `None` if it does not refill.
     pub(super) pace: Option<Decay>,
 }
 
 impl Level {
-    /// Nothing is used.
+    /// The level with no used slots.
     pub const EMPTY: Self = Self {
         parts: 0,
         parts_per_slot: 1,
     };
 
-    /// The number of used slots, rounded up.
+    /// Returns the number of used slots, rounded up.
     pub fn slots(self) -> Units {
         self.parts.div_ceil(self.parts_per_slot.max(1))
     }
 
-    /// The level after this many more slots were used.
+    /// Returns the level after using `slots` more slots.
     fn with(self, slots: Units) -> Self {
         let more = slots.saturating_mul(self.parts_per_slot);
         let parts = self.parts.saturating_add(more).min(LEVEL_PARTS_MAX);
         Self { parts, ..self }
     }
 
-    /// The same level with another number of parts per slot. It is rounded up, so that no slots become free.
+    /// Converts the level to the parts per slot of `decay`, rounding up so that no slots become
+    /// free.
     fn rescaled(self, decay: Decay) -> Self {
         let (old, new) = (self.parts_per_slot.max(1), decay.period.0.max(1));
         if old == new {
@@ -61,7 +65,7 @@ impl Level {
         }
     }
 
-    /// What is left of it some time later.
+    /// Returns the level that remains after `elapsed`.
     fn drained(self, decay: Decay, elapsed: Span) -> Self {
         let level = self.rescaled(decay);
         let back = u64::from(decay.slots).saturating_mul(elapsed.0);
@@ -73,7 +77,8 @@ impl Level {
 }
 
 impl LimitState {
-    /// What of [`level`](Self::level) is left this long after the status was written. `decay` is that of the spec.
+    /// Returns the [`level`](Self::level) that remains `elapsed` after the status was written.
+    /// `decay` is the decay in the spec.
     pub fn level_after(&self, decay: Decay, elapsed: Span) -> Option<Level> {
         let level = self.level?.drained(rest(decay, self.entries()), elapsed);
         (level.parts > 0).then_some(level)
@@ -87,15 +92,15 @@ impl Gauge {
         pace: None,
     };
 
-    /// The level by now. Without a decay nothing comes back, and it stays as it is.
-    fn now(self, now: Tick) -> Level {
+    /// Returns the level at `now`. Without a decay, the level is constant.
+    fn level_at(self, now: Tick) -> Level {
         match self.pace {
             Some(pace) => self.level.drained(pace, now.since(self.at)),
             None => self.level,
         }
     }
 
-    /// When the level will have fallen to this many slots. `None`: time alone does not do that.
+    /// Returns when the level will have drained to `slots`, or `None` if it never will.
     fn falls_to(self, slots: Units) -> Option<Tick> {
         let pace = self.pace?;
         let level = self.level.rescaled(pace);
@@ -112,12 +117,12 @@ impl Gauge {
     }
 }
 
-/// How fast slots come back to the limit itself while these holders have their leases: its decay without their parts.
+/// Returns the refill rate of the limit itself: its decay minus the allotments of these holders.
 fn rest<'a>(decay: Decay, holders: impl Iterator<Item = &'a Lease>) -> Decay {
     let parts = holders.filter_map(|lease| lease.comes_back);
     parts.fold(decay, |rest, part| Decay {
-        // This part is of an earlier decay. Its program was asked to give it back, and until then nothing comes back
-        // to the limit itself.
+        // An allotment with a different period predates a change of the decay. It is being
+        // recalled, and the limit itself does not refill until it is released.
         slots: match part.period == rest.period {
             true => rest.slots.saturating_sub(part.slots),
             false => 0,
@@ -131,19 +136,20 @@ impl Limit {
         self.spec()?.decay
     }
 
-    /// Units that are not held and have not come back yet: the level, and what queued and sent removals will add to
-    /// it.
+    /// Returns the units that are not held but await refill: the level, plus the queued and
+    /// in-flight removals that will be added to it.
     pub(crate) fn used_up(&self, now: Tick) -> Units {
         match self.decay() {
             Some(decay) => {
-                let level = self.gauge.now(now).rescaled(decay);
+                let level = self.gauge.level_at(now).rescaled(decay);
                 level.slots().saturating_add(self.taken.draining)
             }
             None => 0,
         }
     }
 
-    /// Slots that are held, durably, or holders of a lock. With a decay, also the slots that have not come back.
+    /// Returns the number of durably held slots, or of holders for a lock. With a decay, this
+    /// includes slots that await refill.
     pub(crate) fn in_use(&self, now: Tick) -> i64 {
         let Some(status) = self.status() else {
             return 0;
@@ -155,21 +161,21 @@ impl Limit {
         i64::try_from(status.units().saturating_add(used)).unwrap_or(i64::MAX)
     }
 
-    /// When people should read again how much is taken, although nothing else has changed since this level was written: when
-    /// a part of the slots has come back, and when all have. `None`: time alone does not change it.
+    /// Returns when to refresh the displayed usage if nothing else changes after `written`: after
+    /// each step of the refill, and when it completes. Returns `None` if the level does not drain.
     pub(super) fn shown_again_at(&self, written: Option<Level>) -> Option<Tick> {
         let step = self.capacity().div_ceil(LEVEL_SHOWN_STEPS);
         self.gauge
             .falls_to(self.units_of(written).saturating_sub(step))
     }
 
-    /// The level that a status written now would have, with `more` units in addition.
+    /// Returns the level for a status written at `now`, with `more` units added.
     pub(super) fn next_level(&self, more: Units, now: Tick) -> Option<Level> {
-        let level = self.gauge.now(now).with(more);
+        let level = self.gauge.level_at(now).with(more);
         (level.parts > 0).then_some(level)
     }
 
-    /// Units of a level. 0 if the limit has no decay.
+    /// Converts a level to units. Returns 0 if the limit has no decay.
     pub(super) fn units_of(&self, level: Option<Level>) -> Units {
         match (self.decay(), level) {
             (Some(_), Some(level)) => level.slots(),
@@ -177,7 +183,8 @@ impl Limit {
         }
     }
 
-    /// When this many units will be free if none are taken or given back. `None`: time alone does not free them.
+    /// Returns when `units` will be free if nothing is taken or released, or `None` if refill alone
+    /// cannot free them.
     pub(crate) fn free_at(&self, units: Units) -> Option<Tick> {
         let capacity = self.spec()?.capacity;
         let held = self.taken.units.saturating_add(self.taken.draining);
@@ -185,12 +192,12 @@ impl Limit {
         self.gauge.falls_to(left)
     }
 
-    /// When all of the level will have come back.
+    /// Returns when the level will have drained completely.
     pub(super) fn empty_at(&self) -> Option<Tick> {
         self.gauge.falls_to(0)
     }
 
-    /// How fast slots come back to a program that holds this many slots: its part of the decay.
+    /// Returns the refill rate for an allotment of `slots`: its proportional share of the decay.
     pub(super) fn part_of_rate(&self, slots: Units) -> Option<Decay> {
         let decay = self.decay()?;
         let all = u64::from(decay.slots).saturating_mul(slots);
@@ -199,16 +206,19 @@ impl Limit {
         (slots > 0).then_some(Decay { slots, ..decay })
     }
 
-    /// Like `part_of_rate`. `None` if the holders in this status do not leave so much of the decay.
+    /// Like [`allotment_rate`](Self::allotment_rate), but returns `None` if the holders in `status`
+    /// leave too little of the decay.
     pub(super) fn part_left(&self, slots: Units, status: &LimitState) -> Option<Decay> {
         let rest = rest(self.decay()?, status.entries());
         self.part_of_rate(slots)
             .filter(|part| part.slots <= rest.slots)
     }
 
-    /// The gauge as this version shows it. A level that this process wrote counts from when it was computed, however
-    /// late the answer comes. A level that is known already goes on falling. Any other level counts from now. Time
-    /// before a change of the decay counts by the old decay.
+    /// Returns the bucket for a new version of the object.
+    ///
+    /// A level that this process wrote drains from when it was computed, however late the response
+    /// arrives. A level that is already known keeps draining. Any other level drains from `now`.
+    /// Time before a change of the decay is counted at the old rate.
     pub(super) fn gauge_of(&self, object: &LimitObject, now: Tick) -> Gauge {
         let same = self
             .seen
@@ -227,7 +237,8 @@ impl Limit {
         let is_edited = same && decay != self.decay();
         let before = if is_edited { self.gauge.pace } else { pace };
         let mut gauge = match &self.composed {
-            // This case comes first, because the known gauge may already include a change of the decay.
+            // This arm comes first because the current bucket may already reflect a change of the
+            // decay.
             _ if same && known => self.gauge,
             Some((own, at)) if same && batch == Some(own) => Gauge {
                 level,
@@ -242,7 +253,7 @@ impl Limit {
         };
         if gauge.pace != pace {
             gauge = Gauge {
-                level: gauge.now(now),
+                level: gauge.level_at(now),
                 at: now,
                 pace,
             };

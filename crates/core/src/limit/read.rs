@@ -1,53 +1,55 @@
-//! When a live read of a limit or lock is needed, and what may be concluded from it.
+//! Live reads of a limit or lock: when one is needed, and what its result proves.
 //!
-//! There are two reasons for a live read: a doubt about what is known ([`Doubt`] lists them all), and a request that
-//! relies on the limit being absent, Disabled or untouched without having a lease there. No compare-and-swap protects
-//! such a request, and a cache may lag, so a read that began after the decision has to confirm it.
+//! A live read is needed in two cases. Either the cached version may be stale (see
+//! [`StaleReason`]), or a request without a lease relies on the limit being absent, Disabled or
+//! untouched. No compare-and-swap protects such a request and the cache may lag, so a read that
+//! started after the decision must confirm it.
 
 use std::collections::BTreeSet;
 
 use super::{Limit, Reading};
 use crate::data::{Found, LimitObject, Tick, Uid, Version};
 
-/// Why the known version of a limit or lock may be wrong.
+/// The reason why the cached version of a limit or lock may be stale.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Doubt {
-    /// A write met a conflict, and nothing newer has been shown.
+    /// A write conflicted, and no newer version has been observed.
     Conflict,
-    /// A write was answered with "not found".
+    /// A write returned "not found".
     NotFound,
-    /// A rule refused a write: the spec may have changed.
+    /// A write failed validation, so the spec may have changed.
     Invalid,
-    /// It is not known whether a write was applied.
+    /// The outcome of a write is unknown.
     Unanswered,
-    /// The last live read was not answered, or something was shown while it was under way.
+    /// The last live read got no response, or an update arrived while it was in flight.
     Unread,
-    /// A list shows something else than is known: a backup was restored, or an answer has overtaken the list.
+    /// A list disagrees with the cache: a backup was restored, or a response overtook the list.
     Listed,
-    /// A pod's record names a lease that is newer than what is known.
+    /// A pod's grant record names a lease that is newer than the cached status.
     Record,
-    /// The limit of a worker shows a newer generation of its family than is known.
+    /// A worker limit refers to a newer generation of its family than the cached one.
     Family,
-    /// A worker has a place in its family, but its limit is not known.
+    /// A worker is registered in its family, but its limit is unknown.
     Reserved,
 }
 
-/// Live reads of one limit.
+/// The live read state of one limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct LiveRead {
     doubt: Option<Doubt>,
-    /// Requests that wait for the next read.
+    /// Requests waiting for the next read.
     wanted_by: BTreeSet<Uid>,
-    /// Requests for which the read under way was begun.
+    /// Requests waiting for the in-flight read.
     begun_for: BTreeSet<Uid>,
     is_under_way: bool,
-    /// The version that was known when the read began. If the read finds nothing, an object may still have come
-    /// since.
+    /// The cached version when the read started. If the read finds nothing, an object may still
+    /// have been created since.
     base: Option<(Uid, Version)>,
 }
 
 impl LiveRead {
-    /// Another object has this name now, so no request relies on the state of the former one.
+    /// Drops the waiting requests after the object was replaced, since none relies on the previous
+    /// object's state.
     pub(super) fn forget_requests(&mut self) {
         self.wanted_by.clear();
         self.begun_for.clear();
@@ -63,29 +65,31 @@ impl LiveRead {
 }
 
 impl Limit {
-    /// Notes a doubt, so that the limit is read live before the next write.
+    /// Marks the cached version as possibly stale, forcing a live read before the next write.
     pub(crate) fn doubt(&mut self, why: Doubt) {
         self.read.doubt.get_or_insert(why);
     }
 
-    /// Like `doubt`, unless a read is under way already.
+    /// Like [`mark_stale`](Self::mark_stale), but does nothing if a read is in flight.
     pub(crate) fn doubt_unless_reading(&mut self, why: Doubt) {
         if !self.read.is_under_way {
             self.doubt(why);
         }
     }
 
-    /// Asks for a live read that confirms what this request relies on. Returns whether that is new.
+    /// Requests a live read to confirm the state that this request relies on. Returns `true` if
+    /// none was pending for it.
     pub(crate) fn confirm(&mut self, uid: &Uid) -> bool {
         !self.read.begun_for.contains(uid) && self.read.wanted_by.insert(uid.clone())
     }
 
-    /// Like `confirm`, for a decision made just now: a read that is already under way began too early for it.
+    /// Like [`confirm`](Self::confirm), but for a decision made just now, which a read already in
+    /// flight cannot confirm.
     pub(crate) fn confirm_anew(&mut self, uid: &Uid) {
         self.read.wanted_by.insert(uid.clone());
     }
 
-    /// Begins a live read if one is needed. Returns whether it did.
+    /// Starts a live read if one is needed. Returns `true` if it was started.
     pub(crate) fn begin_read(&mut self) -> bool {
         let needed = self.read.doubt.is_some() || !self.read.wanted_by.is_empty();
         if !needed || self.read.is_under_way {
@@ -102,7 +106,7 @@ impl Limit {
         true
     }
 
-    /// Takes in the result of a live read, and returns what may be concluded from it.
+    /// Handles the response to a live read and returns what it proves.
     pub(crate) fn read_ended(&mut self, found: Found<Box<LimitObject>>, now: Tick) -> Reading {
         self.read.is_under_way = false;
         let base = self.read.base.take();
@@ -121,7 +125,8 @@ impl Limit {
             Found::Absent if known == base.as_ref().map(|(uid, version)| (uid, *version)) => {
                 Reading::Absent(asked)
             }
-            // Something was shown since the read began: the answer may be about a former incarnation.
+            // An update arrived after the read started, so the response may refer to a previous
+            // incarnation.
             Found::Absent => {
                 self.doubt(Doubt::Unread);
                 self.read.wanted_by.extend(asked);
@@ -138,15 +143,15 @@ impl Limit {
         }
     }
 
-    /// The server shows other content under the version that is known: a backup was restored, and another write was
-    /// given the same number.
+    /// Returns `true` if `object` has the cached version number but different contents, which means
+    /// that a backup was restored and the number was reused.
     fn is_contradicted_by(&self, object: &LimitObject) -> bool {
         let seen = self.seen.as_ref();
         seen.is_some_and(|seen| seen.version == object.version && seen != object)
     }
 
-    /// A list shows this version. If it is older than the known version, or contradicts it, a live read has to settle
-    /// that.
+    /// Checks a listed version against the cache. If it is older or contradicts the cache, forces a
+    /// live read and returns `true`.
     pub(crate) fn is_doubted_by(&mut self, object: &LimitObject) -> bool {
         let seen = self.seen.as_ref();
         let older = seen.is_some_and(|seen| object.version < seen.version);

@@ -1,34 +1,35 @@
-//! How long a lease stays after its holder is gone, if this controller knows nothing of the holder but the lease.
+//! Settle deadlines for vanished holders that this controller knows only through their leases.
 //!
-//! The status says from time to time how much of that time is left (`lingerSeconds`). So the next controller
-//! continues from there, and slots become free even if no controller runs for the whole time. `request/holder.rs`
-//! decides when such a lease is removed.
+//! The remaining time is periodically checkpointed in the status (`lingerSeconds`). The next
+//! controller resumes from there, so the slots are freed even if no single controller runs for the
+//! whole period. `request/release.rs` decides when such a lease is removed.
 
 use super::{Limit, NextWrite, WriteContext};
 use crate::data::bounds::SETTLING_NOTED_EVERY_MIN;
 use crate::data::{LimitState, Span, Tick, Uid};
 
-/// The times left are written again when the shortest of them, divided by this number, has passed.
+/// The checkpoint interval is the shortest remaining time divided by this number.
 const NOTED_PARTS: u64 = 8;
 
 impl Limit {
-    /// The holder is gone, and only its lease is known: sets when that lease is to be removed. The status says how
-    /// much time is left, so that the next controller continues from there.
+    /// Sets the removal deadline for the lease of a vanished holder, unless it already has one.
+    ///
+    /// The remaining time is checkpointed in the status for the next controller.
     pub(crate) fn settle_until(&mut self, uid: &Uid, at: Tick) {
         self.settling.entry(uid.clone()).or_insert(at);
     }
 
-    /// When such a lease is to be removed.
+    /// Returns the removal deadline of this holder's lease, if it is settling.
     pub(crate) fn settles_at(&self, uid: &Uid) -> Option<Tick> {
         self.settling.get(uid).copied()
     }
 
-    /// More than the lease is known of the holder after all.
+    /// Clears the deadline once the holder's object has been observed after all.
     pub(crate) fn forget_settling(&mut self, uid: &Uid) {
         self.settling.remove(uid);
     }
 
-    /// Adds to the next status how long the leases of gone holders still stay, if that was not done for a while.
+    /// Records the remaining settle times in the next status if a checkpoint is due.
     pub(super) fn add_settling(
         &mut self,
         context: &WriteContext<'_>,

@@ -1,8 +1,8 @@
-//! What a limit counts as taken: what is durable, queued and being written.
+//! Usage accounting for a limit, across durable, queued and in-flight leases.
 //!
-//! New leases and removals of leases are queued here. Each queued removal applies only to the exact lease for which
-//! it was decided. `write.rs` puts the changes into the next status, and `audit.rs` counts the same again in another
-//! way.
+//! New leases and removals are queued here. A queued removal applies only to the exact lease it was
+//! created for. `write.rs` moves the changes into the next status, and `audit.rs` recomputes the
+//! totals independently.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,34 +12,35 @@ use super::values::NewLease;
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{Amount, Lease, Name, Uid, Units};
 
-/// A lease that is being removed, completely or in part.
+/// A full or partial release of a lease that is not yet durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Leaving {
     pub(super) lease: Arc<Lease>,
-    /// It was used: on a limit with decay its slots come back with time only.
+    /// Whether the lease was used. On a limit with decay, used slots must be refilled before they
+    /// are free.
     pub(super) used: bool,
-    /// What its holder keeps of it. `None`: the whole lease goes.
+    /// The amount that the holder retains, or `None` if the whole lease is released.
     pub(super) keeps: Option<Amount>,
 }
 
 impl Leaving {
-    /// How much it gives back.
+    /// Returns the number of units being released.
     pub(super) fn units(&self) -> Units {
         let keeps = self.keeps.map_or(0, Amount::units);
         self.lease.amount.units().saturating_sub(keeps)
     }
 }
 
-/// Sums over what is durable, queued and being written.
+/// Totals over the durable, queued and in-flight leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Taken {
-    /// Units of all holders, less what is being removed.
+    /// Units of all holders, minus pending releases.
     pub(super) units: Units,
-    /// Number of holders, without those being removed.
+    /// The number of holders, excluding those being removed.
     pub(super) holders: usize,
-    /// Units that are being removed, and then have to come back with time.
+    /// Units that are being released and will then await refill.
     pub(super) draining: Units,
-    /// Units that the holders of each namespace have, without what was taken for a rate.
+    /// Units held per namespace, excluding takes from a rate limit.
     pub(super) by_namespace: BTreeMap<Name, Units>,
 }
 
@@ -67,22 +68,23 @@ impl Taken {
 }
 
 impl Limit {
-    /// Units that are held or about to be held.
+    /// Returns the units that are held or about to be held.
     pub(crate) fn taken(&self) -> Units {
         self.taken.units
     }
 
-    /// How many more leases fit in the status.
+    /// Returns how many more leases fit in the status.
     pub(crate) fn lease_room(&self) -> usize {
         LEASES_MAX.saturating_sub(self.taken.holders)
     }
 
-    /// Whether this holder is counted here, durably or about to be.
+    /// Returns `true` if this holder has a durable, queued or in-flight lease.
     fn counts(&self, uid: &Uid) -> bool {
         self.held.contains_key(uid) || self.adds.contains_key(uid) || self.may_write(uid)
     }
 
-    /// What stays of the durable lease of this holder, once all that is queued or being written is done.
+    /// Returns the amount of this holder's durable lease that remains after all queued and
+    /// in-flight changes.
     pub(super) fn stays(&self, uid: &Uid) -> Option<Amount> {
         let lease = self.held.get(uid)?;
         let sent = self.flight.as_ref().and_then(|it| it.removes.get(uid));
@@ -92,7 +94,7 @@ impl Limit {
         }
     }
 
-    /// Counts again what is durable, queued and being written.
+    /// Recomputes the totals from the durable, queued and in-flight leases.
     pub(super) fn sum_up(&mut self) {
         let flight = self.flight.as_ref();
         let is_sent = |uid: &Uid| flight.is_some_and(|flight| flight.adds.contains_key(uid));
@@ -129,7 +131,7 @@ impl Limit {
         }
     }
 
-    /// Takes back a queued lease. One that is being written may become durable; if not, it is not written again.
+    /// Cancels a queued lease. An in-flight lease may still become durable, but is not retried.
     pub(crate) fn cancel(&mut self, uid: &Uid) {
         let flight = self.flight.as_mut();
         if let Some(sent) = flight.and_then(|flight| flight.adds.get_mut(uid)) {
@@ -145,7 +147,7 @@ impl Limit {
         }
     }
 
-    /// Its grant has ended: the lease that is queued or being written for it is not to be written again.
+    /// Voids the queued or in-flight lease of an aborted grant, so that it is not written again.
     pub(crate) fn void(&mut self, uid: &Uid) {
         let sent = self.flight.as_mut().and_then(|it| it.adds.get_mut(uid));
         for lease in sent.into_iter().chain(self.adds.get_mut(uid)) {
@@ -153,15 +155,15 @@ impl Limit {
         }
     }
 
-    /// Makes sure that no lease is written again for a request that the ledger has forgotten.
+    /// Voids the queued leases of requests that the ledger has forgotten.
     pub(crate) fn void_unless(&mut self, is_known: impl Fn(&Uid) -> bool) {
         for (uid, lease) in &mut self.adds {
             lease.is_void |= !is_known(uid);
         }
     }
 
-    /// Queues the removal of a durable lease. `used` says whether its holder may have used it. Returns whether the
-    /// removal is new.
+    /// Queues the removal of a durable lease. `used` is whether the holder may have used it.
+    /// Returns `true` if the removal was not already pending.
     pub(crate) fn give_back(&mut self, uid: &Uid, used: bool) -> bool {
         let Some(lease) = self.held.get(uid).cloned() else {
             return false;
@@ -193,8 +195,10 @@ impl Limit {
         true
     }
 
-    /// Queues that a holder keeps only `keeps` of its durable lease. Returns whether that is new. Nothing is queued
-    /// while another change of this lease is being written: the holder is looked at again after that.
+    /// Queues shrinking a durable lease to `retained`. Returns `true` if a change was queued.
+    ///
+    /// Nothing is queued while another change to this lease is in flight. The holder is reconciled
+    /// again after that write.
     pub(crate) fn shrink(&mut self, uid: &Uid, keeps: Amount) -> bool {
         let Some(lease) = self.held.get(uid).cloned() else {
             return false;

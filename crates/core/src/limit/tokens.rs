@@ -1,27 +1,28 @@
-//! Which fencing tokens the new leases of one write get.
+//! Allocates fencing tokens for the new leases in one write.
 //!
-//! A token is higher than all earlier ones of its limit. Tokens of a new limit begin at the server's clock in
-//! microseconds, and an ordinary lease gets the next token above that clock. A lease that is reused needs one token
-//! for each use. It gets its part of the tokens between the last one and the clock: there are a million of them for
-//! each second without a grant, and none of them was given. Tested below and in `testing/reuse.rs`.
+//! Each token is higher than all earlier tokens of its limit. The tokens of a new limit start at
+//! the server's clock in microseconds, and an ordinary lease gets the next token above that clock.
+//! A reusable lease needs one token per use, so it gets a share of the unissued range between the
+//! last token and the clock. That range grows by a million tokens for each second without a grant.
+//! Also tested in `ledger/tests/reuse.rs`.
 
 use crate::data::Token;
 use crate::data::bounds::{USES_MAX, USES_MIN};
 
-/// Tokens that are left to be given.
+/// An allocator over the unissued tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Tokens {
-    /// Tokens up to this one were given, or may have been.
+    /// Tokens up to this one have been issued, or may have been.
     given: Token,
-    /// Tokens above this one are free as well.
+    /// The start of the second free range, above the server's clock.
     clock: Token,
-    /// For how many acquisitions each reused lease may be used.
+    /// The number of acquisitions that each reusable lease may serve.
     uses: u32,
     last: Option<Token>,
 }
 
 impl Tokens {
-    /// The tokens for a write with this many reused leases.
+    /// Creates an allocator for a write with `reused` reusable leases.
     pub(super) fn new(given: Token, clock: Token, reused: usize) -> Self {
         let free = clock.0.saturating_sub(given.0);
         let reused = u64::try_from(reused).unwrap_or(u64::MAX);
@@ -35,7 +36,7 @@ impl Tokens {
         }
     }
 
-    /// Gives a lease its tokens: returns the last of them, and how many there are.
+    /// Allocates the tokens for one lease. Returns the last token and the number of tokens.
     pub(super) fn give(&mut self, is_reused: bool) -> (Token, u32) {
         let (from, uses) = match is_reused {
             true if self.uses >= USES_MIN => (&mut self.given, self.uses),
@@ -48,7 +49,7 @@ impl Tokens {
         (token, uses)
     }
 
-    /// The highest that was given.
+    /// Returns the highest token allocated.
     pub(super) fn last(&self) -> Option<Token> {
         self.last
     }

@@ -1,4 +1,4 @@
-//! The arguments and results of a limit's methods, as plain values. The fields of the limit itself are private.
+//! Argument and result types for the methods of a limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,34 +8,36 @@ use crate::data::{
     StatusWrite, Tick, Token, Uid,
 };
 
-/// What a family wants of the limit of one worker.
+/// The desired state of a worker limit, derived from its family.
 #[derive(Debug)]
 pub(crate) struct WorkerWants {
     pub(crate) spec: LimitSpec,
-    /// The family names this worker in its `overrides`.
+    /// Whether the family lists this worker in its `overrides`.
     pub(crate) is_overridden: bool,
-    /// Requests wait for it.
+    /// Whether requests are waiting for the limit.
     pub(crate) waited_for: bool,
 }
 
 /// A lease to be written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NewLease {
-    /// What is written. The write adds the token, and the time of the grant.
+    /// The lease. The write fills in the token and the grant time.
     pub(crate) lease: Lease,
-    /// Set for a holder that runs already. It keeps this token, and counts even if the limit has no room for it.
+    /// The token of a holder that is already running. Such a holder keeps its token and is counted
+    /// even if it exceeds the capacity.
     pub(crate) runs_with: Option<Token>,
-    /// Its holder was found uncounted, and may have ended. Slots are kept for the holder, but the lease is not
-    /// written before a live read has shown that the holder runs.
+    /// Whether the holder was found uncounted and may have terminated. Its slots are reserved, but
+    /// the lease is not written until a live read confirms that it is running.
     pub(crate) is_doubtful: bool,
-    /// The grant ended while this lease was being written. If that write fails, the lease is not written again.
+    /// Whether the grant was aborted while this lease was in flight. If that write fails, the lease
+    /// is not retried.
     pub(crate) is_void: bool,
-    /// Set if one holder after the other may use it.
+    /// Set if the lease may serve successive acquisitions.
     pub(crate) reuse: Option<ReusePurpose>,
 }
 
 impl NewLease {
-    /// A lease for a holder that does not run yet.
+    /// Creates a lease for a holder that is not running yet.
     pub(crate) fn of(lease: Lease) -> Self {
         Self {
             lease,
@@ -47,92 +49,93 @@ impl NewLease {
     }
 }
 
-/// What a write does in addition to its leases.
+/// The role of a status write in a recount.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// Nothing.
+    /// An ordinary write.
     Plain,
-    /// Writes where the tokens of a new incarnation begin.
+    /// Records the token floor of a new incarnation.
     Floor,
-    /// Ends the recount: counts the running holders.
+    /// Records the running holders and completes the recount.
     CountRunning,
 }
 
-/// How far the recount of an incarnation has come (`recount.rs`).
+/// The progress of an incarnation's recount (`ledger/recount.rs`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Recount {
-    /// Nothing is done yet.
+    /// The recount has not started.
     Needed,
-    /// The least token is durable; requests are to be listed.
+    /// The token floor is durable, and a list of requests is needed.
     ListWanted,
-    /// Requests are being listed.
+    /// The list with this ticket is in flight.
     Listing(u64),
-    /// Requests were listed. Which attempts have to be raised is known when all of these requests were looked at.
+    /// The list is complete. The attempts to raise are known once all listed requests have been
+    /// reconciled.
     Listed,
-    /// These attempts are to be raised.
+    /// These attempts must be raised.
     Raising(BTreeMap<Uid, Attempt>),
-    /// Running holders are to be written into the status.
+    /// The running holders must be written to the status.
     Adopting,
-    /// This incarnation grants.
+    /// The recount is complete, and the limit may grant.
     Done,
 }
 
-/// Final state of a deleted incarnation, when its deletion was watched.
+/// The final state of a deleted incarnation whose deletion was observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Former {
-    /// Its holders were counted and it was not open, so only these holders can have grants under way.
+    /// Whether the limit was fenced and not open, so that only `holders` can have grants in flight.
     pub(crate) narrow: bool,
     pub(crate) holders: BTreeMap<Uid, Attempt>,
 }
 
-/// What a status write needs to know in addition to the limit.
+/// Inputs to a status write from outside the limit.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteContext<'a> {
     pub(crate) now: Now,
-    /// The latest time that the server's clock has ever shown.
+    /// The highest server time observed so far.
     pub(crate) latest: Micros,
     pub(crate) process: &'a Name,
     pub(crate) epoch: Epoch,
-    /// Number of the next write of this process.
+    /// The sequence number of this process's next write.
     pub(crate) number: u64,
     pub(crate) purpose: Purpose,
-    /// How many requests wait for the limit.
+    /// The number of requests waiting for the limit.
     pub(crate) waiting: usize,
-    /// Admission policies that are not in force, where that is known.
+    /// Admission policies that are not in force, if known.
     pub(crate) guards_missing: Option<&'a Arc<str>>,
-    /// What the CRDs of the server lack, where that is known.
+    /// Features missing from the installed CRDs, if known.
     pub(crate) crds_lacking: Option<&'a Arc<str>>,
-    /// Of a family: the workers that have a limit, or are to have one.
+    /// For a family, the workers that have or should have a limit.
     pub(crate) workers: Option<BTreeSet<Name>>,
 }
 
-/// The answer of a limit that was asked for its next write.
+/// The result of polling a limit for its next write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NextWrite {
     pub(crate) write: Option<Box<StatusWrite>>,
     /// Requests whose queued leases cannot be written.
     pub(crate) dropped: Vec<Uid>,
-    /// When there may be something to write.
+    /// Times at which a write may become due.
     pub(crate) wakes: Vec<Tick>,
-    /// Only fields for people have changed: the status is written when the limit's turn comes
-    /// ([`super::Limit::set_turn`]).
+    /// Whether a cosmetic write is pending and must be scheduled with
+    /// [`super::Limit::set_paced_write`].
     pub(crate) wants_turn: bool,
 }
 
-/// What has to follow the answer to a status write.
+/// The next step after the response to a status write.
 #[derive(Clone, Debug)]
 pub(crate) enum Answered {
-    /// Nothing: it is not the answer to the write under way.
+    /// Ignore the response, which is not for the in-flight write.
     Nothing,
-    /// Take in this object: the write was applied.
+    /// Observe this object: the write was applied.
     Applied(Box<LimitObject>),
-    /// Send the same bytes once more.
+    /// Resend the same bytes.
     Again(Box<StatusWrite>),
-    /// Read the limit live: the write may have been applied.
+    /// Do a live read: the write may have been applied.
     Read,
-    /// Write again: the write was not applied, and its changes are queued again.
+    /// Write again: the write was not applied, and its changes were requeued.
     Requeued,
-    /// Like `Requeued`, but without the lease of this request: it alone was refused, with this message.
+    /// Like `Requeued`, but without this request's lease, which was rejected with this message.
     Rejected(Uid, String),
 }
 
@@ -142,65 +145,65 @@ pub(crate) struct Applied {
     /// Holders whose leases were added, changed or removed.
     pub(crate) holders: Vec<Uid>,
     pub(crate) purpose: Purpose,
-    /// From now on pods may be let through uncounted.
+    /// Whether pods may now be let through uncounted.
     pub(crate) opened: bool,
-    /// The status is complete: the limit need not be looked at before the next event.
+    /// Whether the status is up to date, so the limit needs no reconcile before the next event.
     pub(crate) settled: bool,
 }
 
-/// What a new version of a limit changes for others.
+/// The effects of a new version of a limit on requests and other limits.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    /// Leases that are new.
+    /// Leases that were added.
     pub(crate) came: Vec<Lease>,
-    /// Holders whose leases are gone.
+    /// Holders whose leases were removed.
     pub(crate) left: Vec<Uid>,
-    /// Holders whose leases became smaller.
+    /// Holders whose leases shrank.
     pub(crate) shrunk: Vec<Uid>,
-    /// Requests whose leases changed, or are not written after all.
+    /// Requests whose leases changed or will no longer be written.
     pub(crate) changed: Vec<Uid>,
-    /// Another object has this name now, or none has.
+    /// Whether the object was created, replaced or deleted.
     pub(crate) is_other: bool,
-    /// Requests that name this limit may take from another limit now.
+    /// Whether requests that name this limit may now resolve to a different limit.
     pub(crate) is_reshaped: bool,
-    /// Its quarantine has begun or ended.
+    /// Whether the limit entered or left quarantine.
     pub(crate) quarantine: bool,
-    /// An operator set it aside, or ended that. The same then applies to the limits of its workers.
+    /// Whether an operator's quarantine changed. The change also applies to the worker limits.
     pub(crate) set_aside: bool,
-    /// It concerns all requests that name or hold it.
+    /// Whether every request that names or holds the limit is affected.
     pub(crate) concerns_all: bool,
 }
 
-/// What a live read of a limit has found.
+/// The result of a live read of a limit.
 #[derive(Clone, Debug)]
 pub(crate) enum Reading {
-    /// The object, and the requests that waited for this read.
+    /// The object exists. Includes the requests that were waiting for this read.
     Present(Box<LimitObject>, BTreeSet<Uid>),
-    /// An older state than the one known: a backup was restored.
+    /// The object is older than the cached version, so a backup was restored.
     Restored(Box<LimitObject>),
-    /// No object, and the requests that waited for this read.
+    /// The object does not exist. Includes the requests that were waiting for this read.
     Absent(BTreeSet<Uid>),
-    /// Nothing that can be relied on: it is read again.
+    /// The read was inconclusive and will be retried.
     Nothing,
 }
 
-/// What a live read has shown to a request that takes no lease from a limit.
+/// The state of a limit as confirmed by a live read, for a request that takes no lease from it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Shown {
-    /// There is no such limit.
+    /// The limit does not exist.
     Absent,
-    /// The limit exists. `open`: its status says that pods are let through uncounted.
+    /// The limit exists. `open` is whether its status records that pods are let through uncounted.
     Present { open: bool },
 }
 
-/// What is to be done about the limit of one worker.
+/// The next action for a worker limit.
 #[derive(Clone, Debug)]
 pub(crate) enum Chore {
     Nothing,
     Write(Box<ChildWrite>),
-    /// A live read of it.
+    /// Do a live read of the worker limit.
     Read,
-    /// A live read of its family, whose newest change may be missing here.
+    /// Do a live read of the family, whose cached version may be stale.
     ReadFamily,
     Wait(Tick),
 }

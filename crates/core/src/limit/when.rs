@@ -1,30 +1,31 @@
-//! When a status is written, depending on what differs from the last one.
+//! Decides how urgently a status must be written, based on how it differs from the last one.
 //!
-//! A change of the holders is written immediately. A change that only people read is written 250 ms later if this
-//! process wrote the last status, else every few seconds: two controllers with different views must not keep
-//! overwriting each other. A number of waiting requests that stays above zero is also written only every few seconds, and
-//! that slots have come back with time only when they are many.
-//! All writes for people take turns, so that a thousand limits cost the API server no more than twenty of them a
-//! second.
+//! - Changes to the holders are written immediately.
+//! - Cosmetic changes are written after 250 ms if this process wrote the last status, and otherwise
+//!   every few seconds, so that two controllers with different views do not keep overwriting each
+//!   other.
+//! - A waiting count that stays above zero is also written only every few seconds.
+//! - Refilled slots are written only once enough of them have accumulated.
 //!
-//! Tested by the golden stories, which count writes, and by `news_tests.rs`.
+//! All cosmetic writes are paced, so that a thousand limits send the API server at most twenty per
+//! second. Tested by the golden scenarios, which count writes, and in `write_outcome.rs`.
 
 use super::change::Change;
 use super::{Limit, NextWrite, WriteContext};
 use crate::data::bounds::WAITING_WRITE_AFTER;
 use crate::data::{Batch, LimitState, Name, Tick};
 
-/// When a status has to be written.
+/// How urgently a status must be written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Worth {
     Nothing,
-    /// Only fields for people have changed: the status is written when it is this limit's turn.
+    /// The change is cosmetic, and is written when the pacer allows.
     InTurn,
     Now,
 }
 
 impl Limit {
-    /// When a status has to be written, depending on what differs from the last one.
+    /// Returns how urgently `next` must be written, based on how it differs from the last status.
     pub(super) fn worth_of(
         &self,
         next: &LimitState,
@@ -56,8 +57,8 @@ impl Limit {
         if change != Change::Nothing {
             result.wakes.push(due);
         }
-        // The level falls all the time, which is no reason to write. But people read how much is taken, and a new leader
-        // would count again what has come back.
+        // The level drains continuously, which alone does not justify a write. But users read the
+        // usage, and a new leader would count refilled slots as used again.
         let (true, Some(shown_at)) = (is_used, self.shown_again_at(base.level)) else {
             return Worth::Nothing;
         };
@@ -80,7 +81,7 @@ impl Limit {
     }
 }
 
-/// Whether this process wrote the batch.
+/// Returns `true` if `process` wrote the batch.
 fn is_of(batch: &Batch, process: &Name) -> bool {
     let name = batch.as_str().rsplit_once('-').map(|(name, _)| name);
     name == Some(process.as_str())

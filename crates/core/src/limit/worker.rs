@@ -1,8 +1,8 @@
-//! The limit of one worker of a family: when it is created, corrected, and deleted because it is idle. Locks whose spec says so
-//! are deleted in the same way.
+//! The lifecycle of a worker limit: creation, spec updates and deletion when idle. Locks with an
+//! idle timeout are deleted in the same way.
 //!
-//! `family.rs` decides which workers have a limit; this file looks after one such limit. Apart from that it is a
-//! limit like any other.
+//! `ledger/family.rs` decides which workers have a limit, and this module reconciles each one. In
+//! every other respect a worker limit is an ordinary limit.
 
 use std::collections::BTreeSet;
 
@@ -11,58 +11,58 @@ use crate::data::{
     ChildOutcome, ChildWrite, FamilyRef, LimitSpec, Name, Owner, Span, Tick, Uid, Units, Version,
 };
 
-/// Additional state of a worker's limit.
+/// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Worker {
-    /// It is being created, corrected or deleted.
+    /// Whether a create, update or delete is in flight.
     pub(super) is_being_written: bool,
     /// The incarnation that is being deleted.
     deleting: Option<Uid>,
-    /// A live read has shown that it does not exist, and nothing was shown since.
+    /// Whether a live read found no object, and none has been observed since.
     pub(super) is_absent: bool,
-    /// The version that names a newer generation of its family than is known. The family was read because of this
-    /// version.
+    /// The version that referred to a newer family generation than the cached one, and has already
+    /// triggered a read of the family.
     doubted: Option<Version>,
-    /// Since when it has had neither holders nor waiting requests.
+    /// When the limit last became free of holders and waiting requests.
     pub(super) idle_since: Option<Tick>,
 }
 
 impl Limit {
-    /// It was made for a worker of a family.
+    /// Returns `true` if the limit was created for a worker of a family.
     pub(crate) fn is_of_worker(&self) -> bool {
         let owner = self.seen.as_ref().and_then(|seen| seen.owner.as_ref());
         owner.is_some()
     }
 
-    /// As a worker's limit it has a number of slots that a user has set.
+    /// Returns `true` if a user has overridden the slots of this worker limit.
     fn has_own_slots(&self) -> bool {
         let owner = self.seen.as_ref().and_then(|seen| seen.owner.as_ref());
         let given = owner.and_then(|owner| owner.units);
         given.is_some() && given != self.spec().map(|spec| spec.capacity)
     }
 
-    /// As a worker's limit it is being created, corrected or deleted.
+    /// Returns `true` if this worker limit is being created, updated or deleted.
     pub(crate) fn is_being_rewritten(&self) -> bool {
         self.worker.is_being_written
     }
 
-    /// Whether it may exist: it does, or its absence is not certain.
+    /// Returns `true` if the object exists or its absence is uncertain.
     pub(crate) fn may_exist(&self) -> bool {
         self.seen.is_some() || self.worker.is_being_written || self.read.is_under_way()
     }
 
-    /// A live read has shown that it does not exist, and nothing was shown since.
+    /// Returns `true` if a live read found no object, and none has been observed since.
     pub(crate) fn is_absent(&self) -> bool {
         self.worker.is_absent
     }
 
-    /// Notes that a live read has found no object. An object that is being created may still come.
+    /// Records that a live read found no object. This proves nothing while a creation is in flight.
     pub(crate) fn note_absence(&mut self) {
         self.worker.is_absent = !self.worker.is_being_written;
     }
 
-    /// Creates the limit of a worker that has a place in its family, or corrects its spec to agree with the family's. A
-    /// number of slots that a user has set there stays.
+    /// Creates the limit of a registered worker, or updates its spec to match the family's. A slot
+    /// count that a user has set on the worker limit is preserved.
     pub(crate) fn keep_for_worker(
         &mut self,
         family: &FamilyRef,
@@ -105,8 +105,8 @@ impl Limit {
                 };
                 let is_ahead = !owner.is_lost() && owner.generation > family.generation;
                 if is_ahead && self.worker.doubted != Some(seen.version) {
-                    // Either a change of the family was not seen yet, or a backup of the family was restored. A live
-                    // read shows which.
+                    // Either an update of the family has not been observed yet, or the family was
+                    // restored from a backup. A live read distinguishes the two.
                     self.worker.doubted = Some(seen.version);
                     return Chore::ReadFamily;
                 }
@@ -138,8 +138,10 @@ impl Limit {
         Chore::Write(Box::new(write))
     }
 
-    /// Deletes a worker's limit that has had neither holders nor waiting requests for the time `after`, or a lock for
-    /// as long as its spec says. The server deletes it only if it is still exactly as it was seen.
+    /// Deletes a worker limit that has had no holders or waiting requests for `after`, or a lock
+    /// after the idle timeout in its spec.
+    ///
+    /// The deletion is conditional on the cached version.
     pub(crate) fn delete_if_idle(&mut self, waited_for: bool, after: Span, now: Tick) -> Chore {
         let Some(seen) = &self.seen else {
             return Chore::Nothing;
@@ -151,14 +153,14 @@ impl Limit {
             || !empty
             || !self.adds.is_empty()
             || self.worker.is_being_written
-            // A new object would not know which slots still have to come back with time.
+            // A new object would lose track of the slots that await refill.
             || self.used_up(now) > 0
             || seen.deleting;
         let idle = seen.spec.read().and_then(|spec| spec.idle);
         let after = match &seen.owner {
-            // A new limit of this worker would not have the slots that a user has set here.
+            // A recreated limit would lose the slot count that a user has set.
             Some(owner) => Some(after).filter(|_| !owner.is_lost() && !self.has_own_slots()),
-            // An operator may want to look at a lock that is paused or in quarantine.
+            // An operator may want to inspect a paused or quarantined lock.
             None => idle.filter(|_| self.still_grants()),
         };
         let Some(after) = after.filter(|_| !busy) else {
@@ -179,12 +181,14 @@ impl Limit {
         }))
     }
 
-    /// Takes in the end of a creation, correction or deletion. Returns whether the known object was deleted.
+    /// Handles the response to a create, update or delete. Returns `true` if the cached object was
+    /// deleted.
     pub(crate) fn worker_written(&mut self, outcome: &ChildOutcome, now: Tick) -> bool {
         self.worker.is_being_written = false;
         match outcome {
             ChildOutcome::Written(_) => false,
-            // If the uids differ, the watch has already shown the deletion, and perhaps a new incarnation.
+            // If the uids differ, the watch has already delivered the deletion, and possibly a new
+            // incarnation.
             ChildOutcome::Deleted => {
                 let deleted = self.worker.deleting.take();
                 self.seen.as_ref().map(|seen| &seen.uid) == deleted.as_ref()
@@ -202,23 +206,25 @@ impl Limit {
         }
     }
 
-    /// Of a family: notes that a request needs the limit of this worker. Returns whether that is new.
+    /// Records that a request needs this family's limit for `worker`. Returns `true` if it was not
+    /// already needed.
     pub(crate) fn want_worker(&mut self, worker: &Name) -> bool {
         self.workers_wanted.insert(worker.clone())
     }
 
-    /// Of a family: workers whose limits are wanted.
+    /// Returns the workers of this family whose limits are needed.
     pub(crate) fn workers_wanted(&self) -> &BTreeSet<Name> {
         &self.workers_wanted
     }
 
-    /// Of a family: the limit of this worker is not wanted any more.
+    /// Records that this family's limit for `worker` is no longer needed.
     pub(crate) fn drop_worker(&mut self, worker: &Name) {
         self.workers_wanted.remove(worker);
     }
 }
 
-/// The spec of a worker's limit: the family's, with the worker's slots and no family part.
+/// Returns the spec of a worker limit: the family's spec with the worker's slots and without the
+/// family section.
 pub(crate) fn worker_spec(family: &LimitSpec, worker: &Name) -> LimitSpec {
     let overrides = family.family.as_ref().map(|spec| &spec.overrides);
     let slots = overrides.and_then(|overrides| overrides.get(worker));

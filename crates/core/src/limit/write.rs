@@ -1,9 +1,10 @@
-//! What the next status contains.
+//! Builds the next status of a limit, with group commit and optimistic concurrency.
 //!
-//! At most one write is under way for a limit. Changes that come meanwhile go into the next one. A write is computed
-//! from the last acknowledged status and conditional on its version, so the server refuses it if the object has
-//! changed. Grants are checked again here, against the status to which they are added: a grant that no longer fits is
-//! dropped and planned again. Tested by the golden stories, and by `news_tests.rs`.
+//! A limit has at most one write in flight, and changes made in the meantime are batched into the
+//! next. Each write is computed from the last acknowledged status and is conditional on its
+//! version, so the server rejects it if the object has changed. Grants are revalidated against the
+//! status they are added to: one that no longer fits is dropped and planned again. Tested by the
+//! golden scenarios and in `write_outcome.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -20,25 +21,25 @@ use crate::data::{
 };
 use crate::messages::{Facts, describe};
 
-/// Room for `-` and a counter of 20 digits.
+/// The length of `-` followed by a 20-digit counter.
 const BATCH_DIGITS: usize = 21;
 
-/// A status write under way.
+/// A status write in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Flight {
-    /// The content, which is sent again unchanged if no answer comes.
+    /// The write, which is resent unchanged if no response arrives.
     pub(super) write: StatusWrite,
-    /// The version that it was computed from.
+    /// The version it was computed from.
     pub(super) base: Version,
     pub(super) adds: BTreeMap<Uid, Box<NewLease>>,
     pub(super) removes: BTreeMap<Uid, Leaving>,
     pub(super) purpose: Purpose,
     pub(super) resends: u32,
-    /// The answer was lost: the object is being read.
+    /// Whether the response was lost and a live read must determine the outcome.
     pub(super) doubtful: bool,
 }
 
-/// Which queued changes go into a write, and which are dropped.
+/// The queued changes to include in a write, and those to drop.
 #[derive(Default)]
 struct Draft {
     adds: BTreeSet<Uid>,
@@ -48,28 +49,29 @@ struct Draft {
 }
 
 impl Limit {
-    /// Until when it writes nothing.
+    /// Returns the time until which writes are delayed, if it is in the future.
     pub(crate) fn no_write_before(&self, now: Tick) -> Option<Tick> {
         (self.no_write_before > now).then_some(self.no_write_before)
     }
 
-    /// Writes nothing before this time.
+    /// Delays writes until at least `until`.
     pub(crate) fn delay_writes(&mut self, until: Tick) {
         self.no_write_before = self.no_write_before.max(until);
     }
 
-    /// From this time on, it may write a status in which only fields for people have changed.
+    /// Sets the time from which the limit may make a cosmetic write.
     pub(crate) fn set_turn(&mut self, at: Tick) {
         self.turn = Some(at);
     }
 
-    /// Whether the next write can begin. If another write is under way, the limit is looked at again after it.
+    /// Returns `true` if the next write can start. If a write is in flight, defers a reconcile
+    /// until it completes.
     pub(crate) fn is_free_to_write(&mut self) -> bool {
         self.look_again = self.flight.is_some();
         !self.read.is_under_way() && self.flight.is_none() && self.seen.is_some()
     }
 
-    /// Computes the next status, and begins to write it if that is needed.
+    /// Computes the next status and starts writing it if needed.
     pub(crate) fn next_write(&mut self, context: &WriteContext<'_>) -> NextWrite {
         let mut result = NextWrite::default();
         let (Some(seen), Some(base)) = (&self.seen, self.status()) else {
@@ -79,7 +81,7 @@ impl Limit {
         let base_batch = base.batch.clone();
         let mut next = base.clone();
         if context.purpose != Purpose::Plain || self.tokens_from == Token::default() {
-            // Tokens given before may be missing from the status, if a backup was restored.
+            // After a backup is restored, previously issued tokens may be missing from the status.
             self.tokens_from = Token(context.latest.0);
         }
         let mut draft = Draft::default();
@@ -171,14 +173,14 @@ impl Limit {
         next.adopted.retain_mut(stays);
     }
 
-    /// Adds holders that run already, even if the limit has no room for them: to `leases` if all fit, else to
-    /// `adopted`.
+    /// Adds holders that are already running, even if they exceed the capacity: to `leases` if they
+    /// all fit, and otherwise to `adopted`.
     fn add_adoptions(&self, context: &WriteContext<'_>, next: &mut LimitState, draft: &mut Draft) {
         let mut floor = next.last_token;
         let mut adopted = Vec::new();
         for (uid, new) in &self.adds {
             let Some(token) = new.runs_with else { continue };
-            // The holder was found running during a write that failed, and has ended since.
+            // The holder was found running during a write that failed, and has since terminated.
             let leaving = self.removes.get(uid);
             let has_ended = leaving
                 .is_some_and(|it| it.keeps.is_none() && it.lease.attempt == new.lease.attempt);
@@ -196,7 +198,7 @@ impl Limit {
             adopted.push(lease(new, token, context));
             draft.adds.insert(uid.clone());
         }
-        // All go to `leases` if all fit, else all to `adopted`: where there is no room, `leases` must not grow.
+        // All or none go to `leases`, which must not grow beyond the capacity.
         let more = sum(adopted.iter().map(|lease| lease.amount.units()));
         let fits = next.units().saturating_add(more) <= self.room();
         let list = if fits {
@@ -215,11 +217,11 @@ impl Limit {
             // An earlier write may have added running holders without raising `last_token`, because the limit was
             // over its capacity.
             let held = next.entries().map(|lease| lease.token);
-            // If no list was needed, this is the first write that says where the tokens of this object begin.
+            // If the recount reused a list, this is the first write to record the token floor.
             let begin = self.token_floor(floor, context.latest);
             next.last_token = held.fold(begin, Token::max);
-            // All entries move to one list. So the admission rule that forbids `leases` to grow over the capacity has
-            // nothing to compare.
+            // Move all entries to one list, so that the admission rule that forbids `leases` from
+            // growing beyond the capacity has nothing to compare.
             if next.units() > self.room() {
                 next.adopted.append(&mut next.leases);
             } else {
@@ -255,7 +257,7 @@ impl Limit {
                 break;
             }
             let after = used.saturating_add(new.lease.amount.units());
-            // The grant was planned before the spec lost its decay.
+            // The grant was planned before the decay was removed from the spec.
             let never_back = new.lease.amount.is_rate() && self.decay().is_none();
             let leaves = draft.removes.contains(uid) && self.is_leaving(uid);
             let stays = self.held.contains_key(uid) && !leaves;
@@ -282,7 +284,7 @@ impl Limit {
         next.last_token = next.last_token.max(tokens.last().unwrap_or_default());
     }
 
-    /// The highest token that may have been given.
+    /// Returns the highest token that may have been issued.
     fn given(&self, next: &LimitState) -> Token {
         let held = next.entries().map(|lease| lease.token);
         let shown = self.adds.values().filter_map(|new| new.runs_with);
@@ -290,8 +292,9 @@ impl Limit {
         held.chain(shown).fold(known, Token::max)
     }
 
-    /// Tokens start above everything ever given: above the last one, above what running holders
-    /// show, above the server's clock in microseconds (which makes them grow over a re-creation).
+    /// Returns the floor for new tokens: the maximum of the last token, the tokens of running
+    /// holders, and the server's clock in microseconds. The clock keeps tokens increasing when a
+    /// limit is recreated.
     fn token_floor(&self, last: Token, latest: Micros) -> Token {
         let evidence = self.adds.values().filter_map(|new| new.runs_with);
         evidence
@@ -306,13 +309,13 @@ impl Limit {
                 next.open = true;
                 next.fenced = false;
             }
-            // `fenced: false` makes the leading controller recount the limit when it is no longer set aside.
+            // `fenced: false` makes the leader recount the limit when the quarantine is lifted.
             Purpose::Plain if self.set_aside().is_some() => next.fenced = false,
             Purpose::Plain => {}
             Purpose::Floor => {
                 next.fenced = false;
-                // There are leases if the limit was Disabled for a while. Their tokens are not above `last_token`,
-                // and a limit that is over its capacity may not raise it.
+                // Leases exist if the limit was temporarily Disabled. Their tokens do not exceed
+                // `last_token`, which a limit over its capacity is not allowed to raise.
                 if next.leases.is_empty() {
                     let floor = self.token_floor(next.last_token, context.latest);
                     next.last_token = floor.max(next.last_token);
@@ -325,7 +328,7 @@ impl Limit {
         }
     }
 
-    /// Fills in the fields of a status that are there for people.
+    /// Fills in the informational fields of a status.
     fn describe(&self, context: &WriteContext<'_>, next: &mut LimitState) {
         let Some(seen) = &self.seen else { return };
         let facts = Facts {
@@ -348,7 +351,7 @@ impl Limit {
     }
 }
 
-/// The lease as it is written.
+/// Returns the lease to write, with its token and grant time.
 fn lease(new: &NewLease, token: Token, context: &WriteContext<'_>) -> Lease {
     Lease {
         token,
@@ -357,7 +360,7 @@ fn lease(new: &NewLease, token: Token, context: &WriteContext<'_>) -> Lease {
     }
 }
 
-/// Takes these entries out of a map that has all of them.
+/// Removes and returns the entries for `uids`, all of which must be in the map.
 fn move_out<T>(from: &mut BTreeMap<Uid, T>, uids: BTreeSet<Uid>) -> BTreeMap<Uid, T> {
     if uids.len() == from.len() {
         return std::mem::take(from);
@@ -369,7 +372,7 @@ fn move_out<T>(from: &mut BTreeMap<Uid, T>, uids: BTreeSet<Uid>) -> BTreeMap<Uid
     entries.collect()
 }
 
-/// The name of a batch: the process and the number of its write.
+/// Returns the batch id: the process id and the sequence number of the write.
 fn name_batch(context: &WriteContext<'_>) -> Batch {
     let process = context.process.as_str();
     let mut name = String::with_capacity(process.len().saturating_add(BATCH_DIGITS));

@@ -1,103 +1,107 @@
-//! The answers of a ledger, as plain values.
+//! The result types of the ledger's queries.
 
 use crate::data::{Amount, HolderKind, LimitKey, Micros, Name, Outside, RequestView, Uid, Units};
 use crate::messages::Cause;
 
-/// How far a request has come, for tests and diagnostics.
+/// The state of a request, for tests and diagnostics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RequestState {
-    /// It waits, for this cause if one is known.
+    /// The request is waiting, with the cause if known.
     Waiting(Option<Cause>),
-    /// Its leases are being written, or its gate is being opened.
+    /// The request's leases are being written, or its gate is being opened.
     Granting,
-    /// Its attempt is being raised.
+    /// The request's attempt is being raised.
     Aborting,
-    /// Its gate is open.
+    /// The request's gate is open.
     Held,
 }
 
-/// A limit or lock in numbers, for metrics.
+/// A summary of a limit or lock, for metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LimitSummary {
     /// The limit or lock.
     pub key: LimitKey,
-    /// Its capacity, in units. That of each worker, if it is a family.
+    /// The capacity in units. For a family, the capacity of each worker.
     pub capacity: Units,
-    /// It is a family: it has no slots of its own, but each worker has a limit.
+    /// Whether this is a family, which has one limit per worker instead of its own slots.
     pub per_worker: bool,
-    /// Slots of a limit that are held, durably, or holders of a lock. Of a limit with decay, also the slots that were used and
-    /// have not come back.
+    /// The number of durably held slots, or of holders for a lock. With a decay, this includes used
+    /// slots that await refill.
     pub in_use: i64,
-    /// What is used outside Sluice, if that is reported.
+    /// The reported usage outside Sluice, if any.
     pub outside: Option<Outside>,
-    /// The part of these that programs keep for their next acquisition, or use as a rate of their own.
+    /// The part of `in_use` that clients have pooled for their next acquisition or hold as a rate
+    /// allotment.
     pub kept: Units,
-    /// When the holder that has held for longest got its slots.
+    /// The grant time of the oldest holder.
     pub oldest_grant: Option<Micros>,
-    /// Requests that wait because of it.
+    /// The number of requests blocked by this limit.
     pub waiting: usize,
-    /// Its running holders are counted, so it may grant.
+    /// Whether the running holders have been counted, so that the limit may grant.
     pub fenced: bool,
-    /// It grants nothing until its problem is solved, or an operator ends the quarantine.
+    /// Whether the limit has stopped granting until its problem is fixed or an operator lifts the
+    /// quarantine.
     pub quarantined: bool,
 }
 
-/// A request that waits for a limit or lock.
+/// A request that is waiting for a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Waiter {
-    /// The kind of object that asks.
+    /// The kind of the requesting object.
     pub kind: HolderKind,
-    /// Uid of that object.
+    /// The uid of the object.
     pub uid: Uid,
-    /// Namespace.
+    /// The namespace of the object.
     pub namespace: Name,
-    /// Name.
+    /// The name of the object.
     pub name: Name,
-    /// Greater goes first.
+    /// The priority. Higher values are granted first.
     pub priority: i32,
-    /// When it came.
+    /// The arrival time.
     pub arrival: Micros,
-    /// The limit or lock that it waits for: the one in question, or the limit of one of its workers.
+    /// The limit or lock that the request is waiting for: the queried one, or one of its worker
+    /// limits.
     pub limit: LimitKey,
-    /// How much of it.
+    /// The requested amount.
     pub amount: Option<Amount>,
-    /// Place in the queue of that limit, from 1. `None`: it is in no queue.
+    /// The 1-based position in that limit's queue, or `None` if the request is not queued.
     pub position: Option<usize>,
-    /// How far it has come.
+    /// The state of the request.
     pub state: RequestState,
 }
 
-/// The requests that wait because of a limit or lock. Requests that only name it do not count.
+/// A summary of the requests blocked by a limit or lock. Requests that merely name it are excluded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wait {
-    /// How many.
+    /// The number of requests.
     pub requests: usize,
-    /// When the first of them came.
+    /// The arrival time of the oldest request.
     pub since: Micros,
-    /// Slots that these requests ask for. 0 for a lock, and if they wait for another reason than missing room,
-    /// because more slots would not help.
+    /// The total slots requested. This is 0 for a lock, and excludes requests blocked by anything
+    /// other than capacity, since more slots would not help them.
     pub slots: Units,
 }
 
-/// Requests of one namespace that cannot start, all for the same reason, until a user or an operator acts.
+/// Requests in one namespace that cannot start, for the same reason, until a user or operator acts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Trouble {
-    /// Their namespace.
+    /// The namespace of the requests.
     pub namespace: Name,
-    /// Why, in one CamelCase word.
+    /// The CamelCase reason.
     pub reason: &'static str,
-    /// The limit or lock that the reason is about, if there is one.
+    /// The limit or lock that the reason refers to, if any.
     pub limit: Option<LimitKey>,
-    /// How many.
+    /// The number of requests.
     pub requests: usize,
-    /// When the first of them came.
+    /// The arrival time of the oldest request.
     pub since: Micros,
-    /// Uid of the first of them.
+    /// The uid of the oldest request.
     pub first: Uid,
 }
 
 impl Trouble {
-    /// The trouble of a first request. [`Self::add`] counts each of them, also this one.
+    /// Creates a group from its first request, with a count of 0. Call [`Self::add`] for every
+    /// request, including the first.
     pub fn of(first: &RequestView, reason: &'static str, limit: Option<LimitKey>) -> Self {
         Self {
             namespace: first.namespace.clone(),
@@ -109,7 +113,7 @@ impl Trouble {
         }
     }
 
-    /// Counts a request that has it too.
+    /// Adds a request to the group.
     pub fn add(&mut self, request: &RequestView) {
         self.requests = self.requests.saturating_add(1);
         if request.arrival < self.since {

@@ -1,5 +1,4 @@
-//! The consistent lists of all requests that recounts use: when a list begins, what it has shown, and whether the
-//! last list is enough.
+//! Consistent lists of all requests, for recounts: scheduling, results and reuse.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +11,10 @@ use crate::limit::{Limit, Recount};
 use crate::timers::Timer;
 
 impl Ledger {
-    /// Whether the last list is enough for a new limit. It is if no controller has written to the limit yet, and if
-    /// since the beginning of that list no other limit had this name, and its family let no request through.
+    /// Checks whether a new limit can reuse the last list.
+    ///
+    /// It can if no controller has written to the limit yet and, since that list started, no other
+    /// limit has had this name and its family has let no request through.
     pub(super) fn last_list(&self, key: &LimitKey, limit: &Limit) -> LastList {
         let Some(Listed { at, changed }) = &self.recounts.last_list else {
             return LastList::TooOld;
@@ -33,8 +34,10 @@ impl Ledger {
         }
     }
 
-    /// Starts one consistent list for all limits that wait for one. Returns whether it was started. A list that began
-    /// before the least token of a limit was durable says nothing about that limit.
+    /// Starts one consistent list for all limits waiting for one. Returns `true` if a list was
+    /// started.
+    ///
+    /// A list is valid for a limit only if it started after the limit's token floor was durable.
     pub(crate) fn start_listing(&mut self) -> bool {
         let now = self.context.now.tick;
         if self.recounts.listing.is_some() || self.recounts.list_after > now {
@@ -102,8 +105,8 @@ impl Ledger {
         }
     }
 
-    /// Sets a pause after a list, so that lists take at most a tenth of the time in the long run. Limits that come
-    /// during the pause share the next list.
+    /// Delays the next list so that, in the long run, lists take at most a tenth of the time.
+    /// Limits created during the delay share the next list.
     fn rest_from_listing(&mut self) {
         let now = self.context.now.tick;
         let recounts = &mut self.recounts;

@@ -1,4 +1,4 @@
-//! Answers of the API server in tests: refused, overloaded, or lost.
+//! Simulated API server failures: rejected, overloaded and lost responses.
 
 use super::super::*;
 
@@ -9,18 +9,19 @@ pub(super) fn is_write(effect: &Effect) -> bool {
     )
 }
 
-/// The answer to a write that a policy denies.
+/// Returns the response to a write that an admission policy denies.
 pub(super) fn refused(effect: &Effect) -> Option<Command> {
     let denied = PatchOutcome::Refused("denied by a policy".to_owned());
     answered(effect, WriteOutcome::Refused("403".to_owned()), denied)
 }
 
-/// The answer of an overloaded server, which did not apply the write.
+/// Returns the response of an overloaded server that did not apply the write.
 pub(super) fn overloaded(effect: &Effect) -> Option<Command> {
     answered(effect, WriteOutcome::Busy, PatchOutcome::Busy)
 }
 
-/// The answer to a write with this outcome: `of_status` for a status, `of_request` for a pod or claim.
+/// Returns a response with `status_outcome` for a status write, or `request_outcome` for a write to
+/// a pod or claim.
 pub(super) fn answered(
     effect: &Effect,
     of_status: WriteOutcome,
@@ -37,7 +38,7 @@ pub(super) fn answered(
     Some(answer)
 }
 
-/// What a controller is told when the answer to its request is lost.
+/// Returns the command that a controller receives when the response to `effect` is lost.
 pub(super) fn unanswered(effect: &Effect) -> Option<Command> {
     Some(match effect {
         Effect::WriteStatus(write) => Command::StatusWritten {

@@ -1,5 +1,5 @@
-//! What happens beyond a bound, and when the server keeps refusing
-//! a write: the request is told why, and all others go on.
+//! Tests for exceeded bounds and persistently rejected writes: the affected request gets a reason,
+//! and all others proceed.
 
 use super::super::bounds::{BACKOFF_MAX, LEASES_MAX};
 use super::super::server::set_attempt;
@@ -93,7 +93,7 @@ fn a_start_that_is_denied_gives_its_slots_to_the_next_request() {
     assert_eq!(status(&world, "gpu").leases.len(), 0);
     world.settle(10);
     assert!(told(&world, "RevealRefused"), "{:?}", world.told);
-    // The controller tries again after two minutes.
+    // The controller retries after two minutes.
     world.denied.clear();
     let next = create(&mut world, "b");
     world.settle(2);
@@ -113,7 +113,8 @@ fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
     world.settle(200);
     assert_eq!(status(&world, "gpu").leases.len(), 1);
     assert!(told(&world, "AbortRefused"), "{:?}", world.told);
-    // A webhook that was away for minutes has come back: the next try raises the attempt, and the pod starts at once.
+    // A webhook recovers after minutes of downtime. The next retry raises the attempt, and the pod
+    // starts immediately.
     world.denied.clear();
     world.settle(BACKOFF_MAX.0.div_ceil(1_000) + 2);
     assert!(is_gate_open(&world, &uid));
@@ -132,7 +133,8 @@ fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
         status.leases.iter().map(|lease| lease.attempt).collect()
     };
     assert_eq!(attempts(&world), [Attempt::TimedOut]);
-    // No attempt is above the last one, so the controller writes the last attempt directly, and does not count up to it.
+    // No attempt is higher than the last one, so the controller writes it directly instead of
+    // counting up to it.
     world.server.put_pod(pod("a", "gpu=1"));
     let b = create(&mut world, "b");
     world.settle(5);
@@ -165,15 +167,16 @@ fn too_many_waiting_pods_are_reported_together_by_one_event() {
     let many = world.told.iter().find(|it| it.starts_with("ManyWaiting "));
     let many = many.unwrap_or_else(|| {
         panic!(
-            "{} told: {:?}",
+            "{} events: {:?}",
             world.told.len(),
             &world.told[world.told.len() - 3..]
         )
     });
-    assert!(many.contains("300 pods and claims wait"), "{many}");
+    assert!(many.contains("300 pods and claims are waiting"), "{many}");
 }
 
-/// A ledger that follows up to `pods` waiting pods of one namespace, and half as many more of other namespaces.
+/// Returns a ledger that tracks up to `pods` waiting pods per namespace, and half as many again in
+/// total.
 fn small_ledger(pods: usize) -> Ledger {
     let namespace = pods * 2;
     let total = namespace / 2 * 3;
@@ -211,7 +214,7 @@ fn pods_beyond_the_bound_of_a_namespace_are_told_so_and_listed_later() {
     assert_eq!(all.iter().filter(tells).count(), 2);
     let lists = |effect: &Effect| matches!(effect, Effect::ListRequests { .. });
     assert!(!all.iter().any(lists));
-    // A running pod is followed beyond the bound too, and other namespaces have room of their own.
+    // A running pod is tracked even beyond the quota, and other namespaces have separate quotas.
     let mut runs = pod("runs", "gpu=1");
     runs.gates.ours = None;
     see(&mut ledger, 20, runs);
@@ -237,7 +240,7 @@ fn pods_beyond_the_bound_of_a_namespace_are_told_so_and_listed_later() {
         }
     }
     listed |= effects(&mut ledger).iter().any(lists);
-    assert!(listed, "there is room again");
+    assert!(listed, "requests are relisted once memory is available");
 }
 
 #[test]
@@ -255,7 +258,7 @@ fn a_pod_that_names_many_limits_counts_as_many_pods_also_after_an_edit() {
         Some(RequestState::Waiting(Some(cause))) => cause.reason(),
         other => panic!("{name}: {other:?}"),
     };
-    assert_eq!(ledger.requests_len(), 2, "b is not followed");
+    assert_eq!(ledger.requests_len(), 2, "b is not tracked");
     assert_eq!(cause("a"), "LimitNotFound");
     assert_eq!(cause("c"), "BadAnnotation");
 }

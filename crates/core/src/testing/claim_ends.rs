@@ -1,4 +1,5 @@
-//! How claims end: the holder gives up, an operator frees the slots, or the longest hold or the lease is over.
+//! Tests for how claims finish: cancellation, release by an operator, the maximum hold time and
+//! lease expiry.
 
 use super::super::*;
 use super::claims::{claim, create, phase, release, renew};
@@ -10,7 +11,7 @@ use super::words::{end, holders, release_by_word, world};
 fn giving_up_during_a_grant_leaves_nothing_behind() {
     let mut world = world(&[("gpu", 1)]);
     let one = create(&mut world, claim("one", "gpu=1", 600));
-    // The lease is written, and the patch that grants the claim is on its way.
+    // The lease is written, and the patch that grants the claim is in flight.
     for _ in 0..4 {
         world.step();
     }
@@ -31,8 +32,8 @@ fn an_operators_release_revokes_the_claim_and_frees_its_slots() {
     assert_eq!(holders(&world, "gpu"), [""; 0]);
 }
 
-/// If the server refuses every write to a claim, an operator can still free its slots. The controller revokes the claim
-/// as soon as the server allows it.
+/// An operator can free a claim's slots even if the server rejects every write to the claim. The
+/// controller revokes the claim as soon as the server allows it.
 #[test]
 fn an_operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
     let mut world = world(&[("gpu", 1)]);
@@ -44,7 +45,7 @@ fn an_operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
     assert_eq!(
         holders(&world, "gpu"),
         ["one"],
-        "its holder may yet be told"
+        "the holder may still be notified"
     );
     world.settle(30);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
@@ -66,7 +67,7 @@ fn a_renewal_just_before_a_revoke_does_not_delay_the_revoke() {
     let one = create(&mut world, view);
     world.settle(9);
     renew(&mut world, &one);
-    // The revoke is sent before the watch shows the renewal.
+    // The revocation is sent before the watch delivers the renewal.
     world.advance(2_000);
     world.settle(1);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
@@ -87,11 +88,15 @@ fn the_longest_hold_ends_a_claim_that_is_renewed_and_its_slots_linger() {
     assert_eq!(
         holders(&world, "gpu"),
         ["one"],
-        "its holder may not have heard"
+        "the holder may not have observed the revocation"
     );
     release(&mut world, &one);
     world.settle(1);
-    assert_eq!(holders(&world, "gpu"), [""; 0], "now it has");
+    assert_eq!(
+        holders(&world, "gpu"),
+        [""; 0],
+        "the holder has acknowledged it"
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The life of claims: one modelled server, one controller, holders that renew, release, die and vanish.
+//! Tests for the claim lifecycle, with one controller and holders that renew, release, crash and
+//! vanish.
 
 use super::super::*;
 use super::server::limit;
@@ -7,7 +8,8 @@ use super::words::{edit, holders, is_gate_open, status, world, world_of};
 use super::world::World;
 use super::{limit_spec, pod};
 
-/// A waiting claim with a lease of `lease` seconds. It is denied if a limit is missing or too small.
+/// Returns a pending claim with a lease of `lease` seconds, which is denied if a limit is missing
+/// or too small.
 pub(crate) fn claim(name: &str, slots: &str, lease: u64) -> RequestView {
     let mut view = super::claim(name, slots);
     if let Ask::Wants(wants) = &mut view.ask {
@@ -18,7 +20,7 @@ pub(crate) fn claim(name: &str, slots: &str, lease: u64) -> RequestView {
     view
 }
 
-/// A claim of one slot of `gpu` that waits for at most `seconds`.
+/// Returns a claim for one slot of `gpu` that times out after `seconds`.
 pub(super) fn patient(name: &str, seconds: u64) -> RequestView {
     let mut view = claim(name, "gpu=1", 600);
     if let Ask::Wants(wants) = &mut view.ask {
@@ -31,7 +33,7 @@ fn with(spec: LimitSpec) -> World {
     world_of([("gpu", spec)])
 }
 
-/// A renewal arrives, even if the claim has ended.
+/// Applies a renewal, even if the claim has finished.
 pub(crate) fn renew(world: &mut World, uid: &Uid) {
     let mut view = world.server.pods[uid].clone();
     view.claim.as_mut().unwrap().seq += 1;
@@ -63,11 +65,11 @@ fn a_claim_is_granted_released_and_deleted_when_nothing_is_held_any_more() {
     );
     release(&mut world, &one);
     world.settle(1);
-    assert_eq!(phase(&world, &one), None, "it is deleted");
+    assert_eq!(phase(&world, &one), None, "the claim is deleted");
     assert_eq!(holders(&world, "gpu"), ["two"]);
     assert!(is_gate_open(&world, &two));
     let ledger = &world.controllers[0].ledger;
-    assert_eq!(ledger.requests_len(), 1, "and forgotten");
+    assert_eq!(ledger.requests_len(), 1, "the claim is forgotten");
 }
 
 #[test]
@@ -84,13 +86,13 @@ fn renewals_keep_a_claim_and_their_absence_ends_it() {
     assert_eq!(
         phase(&world, &one),
         Some(ClaimPhase::Granted),
-        "not before 1.05 of its lease"
+        "not revoked before 1.05 times the lease"
     );
     world.settle(2);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&world, "gpu"), [""; 0]);
     world.settle(301);
-    assert_eq!(phase(&world, &one), None, "and is deleted in its time");
+    assert_eq!(phase(&world, &one), None, "the claim is eventually deleted");
 }
 
 #[test]
@@ -116,13 +118,21 @@ fn a_claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
     let one = create(&mut world, claim("one", "gpu=1", 20));
     world.settle(1);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    assert_eq!(holders(&world, "gpu"), [""; 0], "it counts no holder");
+    assert_eq!(
+        holders(&world, "gpu"),
+        [""; 0],
+        "a Disabled limit counts no holders"
+    );
     world.server.delete_pod(&one);
     world.settle(2);
     edit(&mut world, "gpu", |spec| spec.mode = Mode::Active);
     let two = create(&mut world, claim("two", "gpu=1", 600));
     world.settle(10);
-    assert_eq!(holders(&world, "gpu"), ["one"], "its holder may believe");
+    assert_eq!(
+        holders(&world, "gpu"),
+        ["one"],
+        "the holder may still consider its lease valid"
+    );
     assert_eq!(phase(&world, &two), Some(ClaimPhase::Pending));
     world.settle(12);
     assert_eq!(holders(&world, "gpu"), ["two"]);
@@ -157,15 +167,15 @@ fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
     let mut world = world(&[("gpu", 1)]);
     let missing = create(&mut world, claim("missing", "nothing=1", 60));
     let large = create(&mut world, claim("large", "gpu=2", 60));
-    let mut patient = claim("patient", "nothing=1", 60);
-    if let Ask::Wants(wants) = &mut patient.ask {
+    let mut lenient = claim("patient", "nothing=1", 60);
+    if let Ask::Wants(wants) = &mut lenient.ask {
         wants.deny_missing = false;
     }
-    let patient = create(&mut world, patient);
+    let lenient = create(&mut world, lenient);
     world.settle(2);
     assert_eq!(phase(&world, &missing), Some(ClaimPhase::Denied));
     assert_eq!(phase(&world, &large), Some(ClaimPhase::Denied));
-    assert_eq!(phase(&world, &patient), Some(ClaimPhase::Pending));
+    assert_eq!(phase(&world, &lenient), Some(ClaimPhase::Pending));
     edit(&mut world, "gpu", |spec| spec.capacity = 0);
     world.settle(1);
     let waits = create(&mut world, claim("waits", "gpu=1", 60));
@@ -173,14 +183,14 @@ fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
     assert_eq!(
         phase(&world, &waits),
         Some(ClaimPhase::Pending),
-        "scaled to nothing"
+        "the limit is scaled to zero"
     );
     world.server.delete_limit(&limit("gpu"));
     world.settle(2);
     assert_eq!(
         phase(&world, &waits),
         Some(ClaimPhase::Pending),
-        "it was there"
+        "the limit existed when the claim was created"
     );
 }
 
@@ -199,7 +209,7 @@ fn a_request_with_a_timeout_of_zero_is_tried_once() {
 fn a_request_with_a_timeout_of_zero_is_decided_on_a_new_limit_too() {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(2));
-    // The limit is not fenced yet. Requests that fit are granted nevertheless.
+    // The limit is not fenced yet, but requests that fit are still granted.
     let one = create(&mut world, patient("one", 0));
     let two = create(&mut world, patient("two", 0));
     world.settle(1);

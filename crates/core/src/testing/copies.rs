@@ -1,4 +1,5 @@
-//! Claims that several acquisitions use at the same time: how many slots they get, and what their program gives back.
+//! Tests for claims shared by concurrent acquisitions: how many slots they get, and how their
+//! clients release them.
 
 use super::super::*;
 use super::claims::{create, release};
@@ -7,7 +8,7 @@ use super::words::{edit, is_gate_open, status, world};
 use super::world::World;
 use super::{claim, pod};
 
-/// A claim for up to `copies` acquisitions at the same time.
+/// Returns a claim for up to `copies` concurrent acquisitions.
 fn for_several(name: &str, slots: &str, copies: u32) -> RequestView {
     let mut view = claim(name, slots);
     view.claim.as_mut().unwrap().reuse = Some(Reuse {
@@ -28,7 +29,7 @@ fn reuse(world: &World, uid: &Uid) -> Reuse {
     claim.reuse.unwrap()
 }
 
-/// The lease of a claim: units, last token and uses.
+/// Returns the units, last token and uses of a claim's lease.
 fn lease(world: &World, uid: &Uid) -> Option<(u64, Token, u32)> {
     let mut entries = status(world, "api").entries();
     let lease = entries.find(|it| it.uid == *uid)?;
@@ -54,7 +55,11 @@ fn a_claim_for_several_acquisitions_gets_as_many_as_are_free() {
     assert_eq!(units(&world, &waits), 0);
     release(&mut world, &two);
     world.settle(1);
-    assert_eq!(units(&world, &waits), 1, "one that waited gets one");
+    assert_eq!(
+        units(&world, &waits),
+        1,
+        "a claim that waited gets one copy"
+    );
 }
 
 #[test]
@@ -77,9 +82,9 @@ fn a_claim_for_several_gets_one_if_its_limit_shrinks_during_the_grant() {
     let many = create(&mut world, for_several("many", "api=1", 10));
     let before = status_writes(&world);
     while status_writes(&world) == before {
-        assert!(world.step(), "the controller writes a lease for it");
+        assert!(world.step(), "the controller writes a lease");
     }
-    // The server now refuses the write that is under way.
+    // The edit makes the server reject the in-flight write.
     edit(&mut world, "api", |spec| spec.capacity = 3);
     world.settle(1);
     assert_eq!(units(&world, &many), 1);
@@ -94,8 +99,12 @@ fn slots_that_a_program_gives_back_go_to_the_next_in_the_same_write() {
     let waits = create(&mut world, pod("waits", "api=2"));
     world.drain();
     let asked = reuse(&world, &claim);
-    assert_eq!((asked.copies, asked.allowed), (4, 3), "for no more");
-    assert!(!is_gate_open(&world, &waits), "it is used still");
+    assert_eq!(
+        (asked.copies, asked.allowed),
+        (4, 3),
+        "only one copy is recalled"
+    );
+    assert!(!is_gate_open(&world, &waits), "the copy is still in use");
     let before = status_writes(&world);
     world.server.keep_copies(&claim, 3);
     world.drain();

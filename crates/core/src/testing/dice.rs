@@ -1,17 +1,18 @@
-//! A deterministic random generator (SplitMix64, Steele, Lea, Flood
-//! 2014): one seed decides all chance in a history or a simulation.
+//! A deterministic random number generator (SplitMix64; Steele, Lea and Flood, 2014).
+//!
+//! One seed determines every random choice in a history or simulation.
 
-/// Dice that give the same numbers for the same seed.
+/// A seeded random number generator.
 #[derive(Clone, Debug, Default)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// Dice with this seed.
+    /// Creates a generator with this seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Any number.
+    /// Returns a random `u64`.
     pub fn any(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -20,37 +21,37 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from 0 to `sides` - 1; 0 if `sides` is 0.
+    /// Returns a number in `0..sides`, or 0 if `sides` is 0.
     pub fn roll(&mut self, sides: u64) -> u64 {
         self.any() % sides.max(1)
     }
 
-    /// An index below `length`; 0 if `length` is 0.
+    /// Returns an index in `0..length`, or 0 if `length` is 0.
     pub fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.roll(length as u64)).unwrap_or(0)
     }
 
-    /// A number from `least` to `most`, both included.
+    /// Returns a number in `least..=most`.
     pub fn between(&mut self, least: u64, most: u64) -> u64 {
         least.saturating_add(self.roll(most.saturating_sub(least).saturating_add(1)))
     }
 
-    /// True once in `sides` times, on average.
+    /// Returns `true` with probability `1 / sides`.
     pub fn one_in(&mut self, sides: u64) -> bool {
         self.roll(sides) == 0
     }
 
-    /// True `chance` times in a thousand, on average.
+    /// Returns `true` with probability `chance / 1000`.
     pub fn per_mille(&mut self, chance: u64) -> bool {
         self.roll(1000) < chance
     }
 
-    /// One of these values.
+    /// Returns a random element of the array.
     pub fn one_of<T: Copy, const N: usize>(&mut self, of: &[T; N]) -> T {
         of[self.index(N)]
     }
 
-    /// One of these values; `None` if there are none.
+    /// Returns a random element of the slice, or `None` if it is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.index(of.len()))
     }

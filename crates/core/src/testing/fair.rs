@@ -1,4 +1,5 @@
-//! Limits that namespaces share fairly: the next grant goes to the waiting namespace that holds the fewest slots.
+//! Tests for fair sharing: the next grant goes to the waiting namespace that holds the fewest
+//! slots.
 
 use super::super::*;
 use super::dice::Dice;
@@ -59,7 +60,7 @@ fn told(world: &World, uid: &str) -> String {
 fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() {
     let mut world = world(&[("gpu", 10)]);
     ask_often(&mut world, "a", 200, "gpu=1");
-    assert_eq!(count(&world, "a"), 10, "a namespace that is alone has all");
+    assert_eq!(count(&world, "a"), 10, "a lone namespace gets all slots");
     ask_often(&mut world, "b", 10, "gpu=1");
     for number in 1..=5 {
         one_ends(&mut world, "a");
@@ -97,7 +98,7 @@ fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
     assert_eq!(names, ["b-1", "b-2", "a-4", "a-5", "a-6"]);
     assert_eq!(
         told(&world, "uid-a-5"),
-        "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer; held in this namespace by a-1, a-2, a-3"
+        "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
     );
     assert_eq!(
         told(&world, "uid-b-2"),
@@ -124,7 +125,8 @@ fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
     ask(&mut world, "a", "stays", "gpu=1");
     world.settle(1);
     ask_often(&mut world, "b", 40, "gpu=1");
-    // `large` needs all slots that `b` holds. Without its turn, `b` would go first as soon as `b` holds nothing.
+    // `large` needs all the slots that `b` holds. Unless it kept its queue position, `b` would go
+    // first as soon as `b` held nothing.
     let large = ask(&mut world, "a", "large", "gpu=5");
     world.settle(61);
     for _ in 0..5 {
@@ -140,7 +142,7 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
         for namespace in ["a", "b", "c"] {
             ask_often(&mut world, namespace, 40, "gpu=1");
         }
-        // `large` is older than all waiting requests of its namespace.
+        // `large` is older than all other waiting requests in its namespace.
         let mut large = pod("large", "gpu=6");
         (large.namespace, large.arrival) = ("a".into(), Micros(1_000_000_000_001));
         let large = world.server.put_pod(large).uid;
@@ -148,7 +150,10 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
         let mut rounds = 0;
         while !is_gate_open(&world, &large) {
             rounds += 1;
-            assert!(rounds < 60, "it waits although {rounds} others have ended");
+            assert!(
+                rounds < 60,
+                "still waiting after {rounds} others terminated"
+            );
             let namespace = ["a", "b", "c"][dice.roll(3) as usize];
             one_ends(&mut world, namespace);
             world.settle(4);
@@ -159,8 +164,9 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
     }
 }
 
-/// Two namespaces always have waiting requests, for 1 to `largest` slots each if `is_mixed`, else for exactly `largest`.
-/// Returns the slots that both hold after each of the last rounds.
+/// Runs two namespaces that always have waiting requests, each for 1 to `largest` slots if
+/// `is_mixed`, and otherwise for exactly `largest`. Returns the slots that each holds after each of
+/// the final rounds.
 fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
     let mut world = World::new(seed, 0, 1);
     let spec = LimitSpec {
@@ -210,7 +216,8 @@ fn under_any_load_two_namespaces_that_wait_hold_about_the_same() {
         for (a, b) in rivals(seed, largest, false) {
             assert!(a.abs_diff(b) <= largest, "seed {seed}: {a} and {b}");
         }
-        // While a large request waits for enough free slots, other holders end. So the shares are equal only on average.
+        // Other holders terminate while a large request waits for enough free slots, so the shares
+        // are equal only on average.
         let rounds = rivals(seed, 3, true);
         let [a, b] = [0, 1].map(|which| {
             let held = rounds.iter().map(|it| if which == 0 { it.0 } else { it.1 });

@@ -1,4 +1,5 @@
-//! Only the newest request of a name waits. Older waiting requests of that name end, whether pods or claims.
+//! Tests for only-latest requests: the newest pod or claim with a name supersedes the older waiting
+//! ones.
 
 use super::super::*;
 use super::claims::phase;
@@ -7,7 +8,7 @@ use super::words::{end, has_ended, is_gate_open, world};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
-/// A world in which `gpu` has one slot, and a pod holds it.
+/// Returns a world in which a pod holds the only slot of `gpu`.
 fn taken() -> (World, Uid) {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(1));
@@ -17,10 +18,10 @@ fn taken() -> (World, Uid) {
     (world, holder)
 }
 
-/// Creates a request that waits only while it is the newest of `name`. It arrives `seconds` after the one before.
+/// Creates a request with the only-latest name `name`, arriving `seconds` after the previous one.
 fn create(world: &mut World, mut view: RequestView, name: &str, seconds: u64) -> Uid {
     world.server.clock.0 += seconds * 1_000_000;
-    // Timestamps have whole seconds.
+    // Timestamps have a resolution of one second.
     view.arrival = Micros(world.server.clock.0 / 1_000_000 * 1_000_000);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.only_latest = Some(name.into());
@@ -97,7 +98,8 @@ fn claims_of_the_same_second_all_wait_if_their_order_is_unknown() {
     world.controllers.clear();
     let older = create(&mut world, claim("older", "gpu=1"), "deploy", 1);
     let newer = create(&mut world, claim("newer", "gpu=1"), "deploy", 0);
-    // A former controller wrote on the older claim why it waits. So the older claim has the greater version now.
+    // A previous controller wrote a waiting reason to the older claim, which therefore has the
+    // higher version.
     let mut view = world.server.pods[&older].clone();
     view.claim.as_mut().unwrap().explained = true;
     world.server.put_pod(view);

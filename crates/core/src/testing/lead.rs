@@ -1,4 +1,5 @@
-//! Which controller may decide: followers, leaders that may be deposed, epochs that are too high, aborts that need proof.
+//! Tests for leadership: followers, possibly deposed leaders, implausible epochs, and aborts that
+//! need live reads.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ fn now(tick: u64) -> Now {
     }
 }
 
-/// The status of a limit that this leader has written in this term.
+/// Returns a status written by `leader` in `epoch`.
 fn written(epoch: u64, leader: &str) -> LimitState {
     LimitState {
         epoch: Epoch(epoch),
@@ -22,7 +23,7 @@ fn written(epoch: u64, leader: &str) -> LimitState {
     }
 }
 
-/// A fenced limit `gpu` of one slot, which another leader has written in the first term.
+/// Creates a fenced one-slot limit `gpu`, written by another leader in the first term.
 fn fenced(server: &mut Server) -> LimitObject {
     let mut object = server.create_limit(limit("gpu"), limit_spec(1));
     let status = LimitState {
@@ -54,7 +55,7 @@ fn statuses(effects: &[Effect]) -> Vec<&StatusWrite> {
     written.collect()
 }
 
-/// A follower that knows `gpu`, and pod `a`, which waits for it.
+/// Returns a follower that has observed `gpu` and pod `a`, which is waiting for it.
 fn informed(server: &mut Server) -> Ledger {
     let object = fenced(server);
     let mut ledger = follower();
@@ -63,7 +64,7 @@ fn informed(server: &mut Server) -> Ledger {
     ledger
 }
 
-/// The same ledger, which now leads in epoch 2.
+/// Like [`primed_follower`], but the ledger is the leader in epoch 2.
 fn leader(server: &mut Server) -> Ledger {
     let mut ledger = informed(server);
     ledger.handle(now(1), Command::Lead { epoch: Epoch(2) });
@@ -76,11 +77,15 @@ fn a_follower_reads_everything_and_asks_for_nothing() {
     ledger.handle(now(9_000), Command::Tick);
     assert_eq!(effects(&mut ledger), []);
     assert_eq!(ledger.poll_deadline(), None);
-    assert_eq!(ledger.epoch_needed(), Epoch(2), "above another leader's");
+    assert_eq!(
+        ledger.epoch_needed(),
+        Epoch(2),
+        "above the other leader's epoch"
+    );
     ledger.handle(now(9_001), Command::Lead { epoch: Epoch(2) });
     let asked = effects(&mut ledger);
     let written = statuses(&asked);
-    assert_eq!(written.len(), 1, "it grants at once: {asked:?}");
+    assert_eq!(written.len(), 1, "the leader grants immediately: {asked:?}");
     assert_eq!(written[0].status.leases.len(), 1);
     let term = (written[0].status.epoch, written[0].status.leader.clone());
     assert_eq!(term, (Epoch(2), Some("p".into())));
@@ -100,7 +105,7 @@ fn a_follower_forgets_deleted_requests() {
         effects(&mut ledger);
     }
     assert_eq!(ledger.requests_len(), 0);
-    // A request stays in memory while a status names it, or while it waits for the removal of our finalizer.
+    // A request stays in memory while a status names it or our finalizer has yet to be removed.
     let mut held = pod("held", "gpu");
     held.gates.ours = None;
     held.finalizer = true;
@@ -141,7 +146,7 @@ fn a_status_of_a_later_term_stops_everything_until_the_epoch_is_raised() {
             rival.handle(now(3), Command::Lead { epoch: needed });
             let asked = effects(&mut rival);
             assert!(statuses(&asked).iter().all(|it| it.status.epoch == needed));
-            assert!(!asked.is_empty(), "it goes on");
+            assert!(!asked.is_empty(), "the leader resumes");
         }
     }
     assert!(!effects(&mut ledger).is_empty());
@@ -165,14 +170,16 @@ fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
     assert!(told, "{asked:?}");
 }
 
-/// The leader has seen the lease of `a`. Then `a` is edited, so the leader has to abort the grant.
+/// Returns a leader that has observed the lease of `a` and then an edit of `a`, so it must abort
+/// the grant.
 fn edited(server: &mut Server) -> (Ledger, LimitObject, RequestView) {
     let mut ledger = leader(server);
     let asked = effects(&mut ledger);
     let write = asked.iter().find(|it| matches!(it, Effect::WriteStatus(_)));
     let written = server.answer(write.unwrap()).unwrap();
     ledger.handle(now(2), written);
-    // The patch that opens the gate is on its way. The server will refuse it, because the pod is edited meanwhile.
+    // The patch that opens the gate is in flight. The server will reject it because of the
+    // concurrent edit.
     effects(&mut ledger);
     let mut view = pod("a", "gpu=2");
     view.version = Version(5_000);
@@ -203,7 +210,7 @@ fn an_abort_needs_live_reads_of_the_request_and_its_limits() {
     assert_eq!(
         raises(&effects(&mut ledger)),
         0,
-        "the limit is not read yet"
+        "the limit has not been read yet"
     );
     let found = Found::Present(Box::new(object));
     let limit = limit("gpu");
@@ -228,7 +235,7 @@ fn an_abort_is_not_sent_once_a_read_shows_a_successor() {
     let found = Found::Present(Box::new(object));
     let limit = limit("gpu");
     ledger.handle(now(5), Command::LimitRead { limit, found });
-    assert_eq!(effects(&mut ledger), [], "it may be deposed");
+    assert_eq!(effects(&mut ledger), [], "the leader may be deposed");
     ledger.handle(now(90_000), Command::Tick);
     assert_eq!(effects(&mut ledger), []);
 }

@@ -1,4 +1,5 @@
-//! Which new limits need a list of all requests, and how few writes the other limits cost.
+//! Tests for when a new limit needs its own list of all requests, and how few writes it costs
+//! otherwise.
 
 use super::super::*;
 use super::lead::follower;
@@ -7,8 +8,8 @@ use super::words::{edit, holders, is_gate_open};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
-/// A cluster without faults. Its controller has counted the
-/// holders of one limit, and therefore has a list of all requests.
+/// Returns a fault-free cluster whose controller has recounted one limit, and therefore has a list
+/// of all requests.
 fn world() -> World {
     let mut world = World::new(1, 0, 1);
     create(&mut world, "first");
@@ -21,11 +22,11 @@ fn create(world: &mut World, name: &str) {
     world.settle(1);
 }
 
-/// Creates a pod that asks for this limit, and sees it start.
+/// Creates a pod that requests these slots, and asserts that it starts.
 fn holder(world: &mut World, name: &str, asks: &str) -> Uid {
     let uid = world.server.put_pod(pod(name, asks)).uid;
     world.settle(1);
-    assert!(is_gate_open(world, &uid), "{name} waits");
+    assert!(is_gate_open(world, &uid), "{name} is still waiting");
     uid
 }
 
@@ -42,7 +43,7 @@ fn a_limit_with_a_new_name_uses_the_last_list_and_costs_one_write() {
         create(&mut world, &format!("next-{number}"));
     }
     assert_eq!(world.lists, 1);
-    // The creation of the limit, and the status that allows grants.
+    // The creation of the limit, and the status write that fences it.
     assert_eq!(writes_of(&world, "next-7"), 2);
     holder(&mut world, "a", "next-7=1");
 }
@@ -74,7 +75,8 @@ fn a_limit_that_let_pods_through_uncounted_needs_a_list() {
     assert_eq!(holders(&world, "gpu"), ["runs"]);
 }
 
-/// Carries out what the ledger asks for, and shows it all changes, until it asks for a list. Returns the list as of then.
+/// Executes the ledger's effects and delivers all changes until it requests a list. Returns the
+/// response to that list without delivering it.
 fn until_listed(ledger: &mut Ledger, server: &mut Server, shown: &mut usize) -> Option<Command> {
     let now = Now {
         tick: Tick(1_000),

@@ -1,4 +1,4 @@
-//! If a rule looks at one object again and again without end, the work stops for that object only, and only for a while.
+//! Tests that a reconcile loop suspends only the affected object, and only temporarily.
 
 use super::super::bounds::{LOOKS_UNCOUNTED, POOL_LOOKS_MAX, REQUEST_LOOKS_MAX};
 use super::super::loop_guard::Looked;
@@ -8,7 +8,7 @@ use super::server::limit;
 use super::words::{edit, is_gate_open, state, world};
 use super::world::World;
 
-/// Two limits that grant nothing yet.
+/// Returns a world with two paused limits.
 fn paused() -> World {
     let mut world = world(&[("gpu", 20), ("db", 20)]);
     world.settle(1);
@@ -23,7 +23,7 @@ fn grants(world: &mut World, mode: Mode) {
     world.settle(2);
 }
 
-/// What a rule with such a bug does in one pass: it looks at the same object again and again.
+/// Simulates a buggy rule that keeps reconciling the same object within one pass.
 fn look_without_end(world: &mut World, object: &Looked, most: usize) {
     let ledger = &mut world.controllers[0].ledger;
     let looks = (0..)
@@ -45,7 +45,7 @@ fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
     look_without_end(&mut world, &looked, REQUEST_LOOKS_MAX);
     grants(&mut world, Mode::Active);
     let waiting: Vec<&Uid> = uids.iter().filter(|it| !is_gate_open(&world, it)).collect();
-    assert_eq!(waiting, [&uids[6]], "p7 alone");
+    assert_eq!(waiting, [&uids[6]], "only p7 is waiting");
     let endless = RequestState::Waiting(Some(Cause::Endless));
     assert_eq!(state(&world, &uids[6]), Some(endless));
     let told = world.controllers[0].ledger.take_stats().endless;
@@ -53,7 +53,7 @@ fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
     world.settle(10);
     let told = |event: &String| event.starts_with("ControllerError ");
     assert!(world.told.iter().any(told), "{:?}", world.told);
-    // The bug does not occur in the next minute.
+    // The bug does not recur after the suspension.
     world.settle(61);
     assert!(is_gate_open(&world, &uids[6]));
 }

@@ -1,4 +1,5 @@
-//! A world in memory around the ledger, and builders for its tests. The simulation and the benchmark use parts of it.
+//! The test harness: an in-memory cluster and builders for test objects. The simulation and the
+//! benchmark use parts of it.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,12 +34,12 @@ mod words;
 pub(crate) mod world;
 mod wrong;
 
-/// The spec of a limit with this number of slots and the API's defaults.
+/// Returns the spec of a limit with this many slots and the API's defaults.
 pub fn limit_spec(slots: u64) -> LimitSpec {
     LimitSpec::new(slots)
 }
 
-/// The options with which a controller of this name starts its ledger.
+/// Returns the ledger options for a controller with this process id.
 pub fn options(process: &str) -> Options {
     Options {
         process: process.into(),
@@ -49,7 +50,7 @@ pub fn options(process: &str) -> Options {
     }
 }
 
-/// A gated pod in namespace `ns` that asks for `slots` (`"gpu=1, db=2"`).
+/// Returns a gated pod in namespace `ns` that requests `slots` (`"gpu=1, db=2"`).
 pub fn pod(name: &str, slots: &str) -> RequestView {
     let mentions: Vec<Mention> = slots
         .split(',')
@@ -100,7 +101,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
     }
 }
 
-/// A claim of these slots that has just been created, with a lease of twenty seconds.
+/// Returns a newly created claim for `slots`, with a twenty-second lease.
 pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
     RequestView {
         text: Arc::new(RequestText::default()),
@@ -121,7 +122,7 @@ pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
     }
 }
 
-/// A lock in namespace `ns`.
+/// Returns the key of a lock in namespace `ns`.
 pub fn lock(name: &str) -> LimitKey {
     LimitKey::new(LimitKind::Lock, "ns".into(), name.into())
 }

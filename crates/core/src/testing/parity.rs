@@ -1,4 +1,5 @@
-//! Faults of Prefect's limits, tried on claims: those in tests/prefect.md that the core could have too.
+//! Tests that claims do not have the defects of Prefect's limits, for those in tests/prefect.md
+//! that could apply to the core.
 
 use super::super::*;
 use super::claims::{claim, create, patient, phase, release, renew};
@@ -20,7 +21,11 @@ fn a_claim_takes_all_its_limits_or_none() {
     let both = create(&mut world, claim("both", "gpu=1, db=1", 600));
     world.settle(2);
     assert_eq!(phase(&world, &both), Some(ClaimPhase::Pending));
-    assert_eq!(holders(&world, "gpu"), [""; 0], "nothing is held meanwhile");
+    assert_eq!(
+        holders(&world, "gpu"),
+        [""; 0],
+        "nothing is held while waiting"
+    );
     release(&mut world, &first);
     world.settle(1);
     assert_eq!(phase(&world, &both), Some(ClaimPhase::Granted));
@@ -35,7 +40,7 @@ fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
     world.settle(2);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Denied));
     assert_eq!(holders(&world, "gpu"), [""; 0]);
-    // A claim that ignores missing limits goes without `nothing`, and holds `gpu`.
+    // A claim that ignores missing limits skips `nothing` and holds `gpu`.
     let mut view = claim("two", "gpu=1, nothing=1", 60);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.deny_missing = false;
@@ -46,7 +51,11 @@ fn a_claim_with_one_missing_limit_is_denied_and_takes_nothing() {
     assert_eq!(phase(&world, &two), Some(ClaimPhase::Granted));
     assert_eq!(holders(&world, "gpu"), ["two"]);
     let granted = world.server.pods[&two].granted.clone().unwrap();
-    assert_eq!(granted.leases.len(), 1, "and is told what it holds");
+    assert_eq!(
+        granted.leases.len(),
+        1,
+        "the grant lists only the held limit"
+    );
 }
 
 #[test]
@@ -78,7 +87,8 @@ fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
     let one = create(&mut world, claim("one", "gpu=1", 600));
     let two = create(&mut world, claim("two", "gpu=1", 600));
     world.settle(1);
-    // Released by its holder, by an operator, and by its holder again while an answer is lost. Then it is deleted.
+    // The claim is released by its holder, by an operator, and by its holder again while a response
+    // is lost. It is then deleted.
     release(&mut world, &one);
     release_by_word(&mut world, "gpu", &one);
     world.lose_next = true;
@@ -94,7 +104,7 @@ fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
     assert_eq!(
         phase(&world, &waits),
         Some(ClaimPhase::Pending),
-        "there is one slot"
+        "only one slot is free"
     );
 }
 
@@ -132,7 +142,7 @@ fn a_claim_that_held_before_and_while_its_limit_was_disabled_counts_afterwards()
     assert_eq!(
         phase(&world, &after),
         Some(ClaimPhase::Pending),
-        "the one that was let through is counted too"
+        "the claim that was let through is counted too"
     );
     release(&mut world, &meanwhile);
     world.settle(2);
@@ -192,7 +202,7 @@ fn a_renewal_that_arrives_after_the_end_brings_nothing_back() {
 
 #[test]
 fn a_renewal_in_the_last_moment_keeps_the_lease() {
-    // The controller looks at the claim again before it ends the lease. Prefect does not.
+    // Unlike Prefect, the controller rechecks the claim before expiring the lease.
     let mut world = world(&[("gpu", 1)]);
     let one = create(&mut world, claim("one", "gpu=1", 20));
     world.settle(20);
@@ -204,7 +214,8 @@ fn a_renewal_in_the_last_moment_keeps_the_lease() {
 
 #[test]
 fn twelve_failed_tries_do_not_make_the_next_request_wait_longer() {
-    // In Prefect, waiting clients poll, and their pauses depend on averages and on the number of denied requests.
+    // In Prefect, waiting clients poll, with delays that depend on averages and on the number of
+    // denied requests.
     let mut world = world(&[("gpu", 1)]);
     let one = create(&mut world, claim("one", "gpu=1", 600));
     world.settle(1);
@@ -216,5 +227,5 @@ fn twelve_failed_tries_do_not_make_the_next_request_wait_longer() {
     world.settle(1);
     release(&mut world, &one);
     world.drain();
-    assert!(is_gate_open(&world, &next), "at the same moment");
+    assert!(is_gate_open(&world, &next), "granted without delay");
 }

@@ -1,4 +1,4 @@
-//! Users, kubelets and operators of the random histories.
+//! The actors of the random histories: users, clients, kubelets and operators.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use super::words::{SUSPENDED, also_asks, edit, edited, end, status};
 use super::world::World;
 use super::{claim, limit_spec, lock, pod};
 
-/// A limit that asks for proof keeps the slots of a pod that vanished while
-/// no controller looked, until an operator says that the pod has ended.
+/// Releases the leases of vanished pods, as an operator would. A limit that requires proof of
+/// termination otherwise retains the slots of a pod that vanished while no controller was watching.
 pub(super) fn operator_acts(world: &mut World) {
     let entries = status(world, "proof").entries();
     let gone = entries.filter(|lease| !world.server.pods.contains_key(&lease.uid));
@@ -19,14 +19,14 @@ pub(super) fn operator_acts(world: &mut World) {
     world.server.touch_limit(&limit("proof"), gone);
 }
 
-/// One of the pods and claims for which `which` is true.
+/// Returns a random pod or claim that matches `predicate`.
 fn some(world: &mut World, which: impl Fn(&RequestView) -> bool) -> Option<RequestView> {
     let found: Vec<_> = world.server.pods.values().filter(|it| which(it)).collect();
     world.dice.pick(&found).map(|view| (*view).clone())
 }
 
 pub(super) fn kubelet_acts(world: &mut World) {
-    // Rare, so that some pods of deleted Jobs run for longer than a presumed end takes to settle.
+    // Rare, so that some pods of deleted Jobs outlive the settle time.
     if world.dice.one_in(40) {
         let first = world.server.left_pods.keys().next().cloned();
         first.inspect(|job| world.server.end_left_pods(job));
@@ -34,7 +34,8 @@ pub(super) fn kubelet_acts(world: &mut World) {
     let runs = |pod: &RequestView| {
         pod.is_gate_open() && pod.progress.phase == PodPhase::Live && pod.claim.is_none()
     };
-    // Without a running pod, no dice are rolled: one more roll would change the history of each seed.
+    // Draw no random number if no pod is running: an extra draw would change the history of every
+    // seed.
     if !world.server.pods.values().any(runs) {
         return;
     }
@@ -159,31 +160,31 @@ fn create_pod(world: &mut World, pods: &mut u64) {
     if slots == "even=1" && asks_alone && world.dice.one_in(2) {
         view.namespace = "guest".into();
     }
-    // A limit that wants proof for each pod grants nothing to a whole Job.
+    // A limit that requires proof for each pod never grants a whole Job.
     if world.dice.one_in(4) && !slots.contains("proof") {
         view.job = Some(SUSPENDED);
     }
     if world.dice.one_in(12) {
-        // The pod was created without our admission policy: it has no gate and no label.
+        // The pod bypassed our admission policy, so it has no gate and no label.
         view.gates.ours = None;
         view.managed = false;
     }
     world.server.put_pod(view);
 }
 
-/// The family goes by another label, becomes a plain limit, or becomes a family again.
+/// Switches the family to another label, to a plain limit, or back to a family.
 fn change_family(world: &mut World) {
     let label = [None, Some("worker"), Some("crew")][world.dice.roll(3) as usize];
     edit(world, "fam", |spec| spec.family = label.map(family));
 }
 
-/// Programs create, renew, shrink, release and delete claims.
+/// Creates, renews, shrinks, releases or deletes a claim, as a client would.
 pub(super) fn holders_act(world: &mut World, claims: &mut u64) {
     let chosen = some(world, |pod| pod.claim.is_some());
     match (world.dice.roll(10), chosen) {
         (0..=2, _) | (_, None) => create_claim(world, claims),
         (3..=5, Some(view)) => {
-            // Renewals that are lost leave gaps between the numbers.
+            // Lost renewals leave gaps in the sequence numbers.
             let step = world.dice.between(1, 8);
             world.server.renew_claim(&view.uid, step);
         }
@@ -214,7 +215,7 @@ fn create_claim(world: &mut World, claims: &mut u64) {
     let slots = asks[world.dice.roll(asks.len() as u64) as usize];
     let mut view = claim("claim", slots);
     view.uid = format!("uid-claim-{claims}").into();
-    // Names repeat: the first one is taken that no claim has at the moment.
+    // Reuse names: pick the first one that no claim currently has.
     let is_free = |name: &Name| !world.server.pods.values().any(|it| it.name == *name);
     let mut names = (0..*claims).map(|number| format!("claim-{number}").as_str().into());
     view.name = names.find(is_free).unwrap_or(view.name);
@@ -243,7 +244,7 @@ fn create_claim(world: &mut World, claims: &mut u64) {
     world.server.put_pod(view);
 }
 
-/// Labels running pods that were created without our admission policy, as the controller's sweep does.
+/// Labels running pods that bypassed our admission policy, as the controller's sweep does.
 pub(super) fn sweep(world: &mut World) {
     let pods = world.server.pods.values();
     let past = pods.filter(|pod| pod.is_gate_open() && !pod.managed);
@@ -253,10 +254,10 @@ pub(super) fn sweep(world: &mut World) {
     }
 }
 
-/// Edits the annotations of a request. The parsed request follows the text.
+/// Edits the annotations of a request, and updates the parsed request to match.
 fn edit_request(world: &mut World, view: RequestView) {
     if view.namespace.as_str() != "ns" {
-        // Other limits do not serve its namespace.
+        // The other limits do not admit its namespace.
         return;
     }
     let asks = ["gpu=1", "db=1", "net=2", "gpu=1,net=1"];
@@ -275,7 +276,8 @@ fn unlabel(world: &mut World) {
     }
 }
 
-/// Deletes a running pod by force. A pod with our finalizer stays until its kubelet has ended it.
+/// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
+/// it.
 fn force_delete(world: &mut World) {
     let is_job = world.dice.one_in(2);
     let pods = world.server.pods.values();

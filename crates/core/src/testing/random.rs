@@ -1,6 +1,7 @@
-//! Random histories: users, kubelets, faults and crashes around two ledgers, judged at every step.
+//! Random histories: up to two ledgers run against users, kubelets, faults and crashes, with
+//! invariants checked at every step.
 //!
-//! `crates/core/tests/histories` runs them. A failing seed prints itself.
+//! `crates/core/tests/histories` runs them. A failure reports its seed.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,11 @@ use super::wrong::Wrong;
 use super::{limit_spec, lock, pod};
 
 const STEPS: u64 = 1_500;
-/// Number of pods that cannot be patched: more than the attempts that recounts may raise at the same time.
+/// The number of pods that cannot be patched, which exceeds the number of attempts that recounts
+/// may raise concurrently.
 const FROZEN: usize = super::super::bounds::RECOUNT_RAISES_IN_FLIGHT + 1;
 
-/// Runs one history. Returns what it reached, or what the judge found.
+/// Runs one history. Returns its coverage counts, or the violation that the checker found.
 fn run(seed: u64, judge: Judge, wrong: Option<Wrong>) -> Result<Reached, String> {
     let controllers = 1 + (seed % 2) as usize;
     let mut world = World::with(wrong, seed, 12, controllers);
@@ -56,9 +58,9 @@ fn run(seed: u64, judge: Judge, wrong: Option<Wrong>) -> Result<Reached, String>
             let pause = 1 + world.dice.roll(700);
             world.advance(pause);
         }
-        if let Err(wrong) = reader.read(&world.server) {
+        if let Err(violation) = reader.read(&world.server) {
             let story = world.server.story(40);
-            return Err(format!("seed {seed} step {step}: {wrong}\n{story}"));
+            return Err(format!("seed {seed} step {step}: {violation}\n{story}"));
         }
     }
     heal(seed, &mut world, &mut reader)?;
@@ -72,7 +74,7 @@ fn run(seed: u64, judge: Judge, wrong: Option<Wrong>) -> Result<Reached, String>
     Ok(reached)
 }
 
-/// A family that finds the worker of a pod by this label.
+/// Returns a family spec that selects a pod's worker by `label`.
 pub(super) fn family(label: &str) -> FamilySpec {
     FamilySpec {
         label: label.into(),
@@ -82,10 +84,11 @@ pub(super) fn family(label: &str) -> FamilySpec {
     }
 }
 
-/// Changes the spec of a special limit.
+/// A function that customises a limit's spec.
 type Edit = fn(&mut LimitSpec);
 
-/// Creates a family, a limit that asks for proof, and others with special rules. They stay for the whole run.
+/// Creates a family, a limit that requires proof, and others with special rules. They exist for the
+/// whole run.
 fn create_special_limits(world: &mut World) {
     let limits: [(&str, u64, Edit); 5] = [
         ("fam", 1, |it| it.family = Some(family("worker"))),
@@ -104,7 +107,8 @@ fn create_special_limits(world: &mut World) {
     }
 }
 
-/// Creates many pods that wait for one limit and can never be patched. All other requests have to be served nevertheless.
+/// Creates many pods that wait for one limit and can never be patched. All other requests must
+/// still be served.
 fn freeze_a_tenant(world: &mut World) {
     for number in 0..FROZEN {
         let view = pod(&format!("frozen-{number}"), "tenant=1");
@@ -114,7 +118,8 @@ fn freeze_a_tenant(world: &mut World) {
     world.server.create_limit(limit("tenant"), limit_spec(1));
 }
 
-/// Ends all faults and all running holders. Then each waiting request has to run, and nothing may stay behind.
+/// Stops all faults and terminates all running holders, then checks that every waiting request runs
+/// and no lease is leaked.
 fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String> {
     world.faults = 0;
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
@@ -132,7 +137,8 @@ fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String>
     world.settle(30);
     everybody_is_counted(seed, world);
     run_out(seed, world, reader)?;
-    // Time for presumed ends to settle, for the limits of idle workers to go, and for the third worker to get its turn.
+    // Allow time for presumed terminations to settle, idle worker limits to be deleted, and the
+    // third worker to be registered.
     world.settle(200);
     operator_acts(world);
     run_out(seed, world, reader)?;
@@ -179,20 +185,20 @@ fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String>
         assert_eq!(
             held,
             0,
-            "seed {seed}: leases stay:\n{}\n{known:#?}",
+            "seed {seed}: leaked leases:\n{}\n{known:#?}",
             world.server.story(30)
         );
     }
     Ok(())
 }
 
-/// Ends one running holder after the other, until none is left.
+/// Terminates running holders until none remain.
 fn run_out(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String> {
     for _ in 0..120 {
         world.settle(20);
-        reader.read(&world.server).map_err(|wrong| {
+        reader.read(&world.server).map_err(|violation| {
             let story = world.server.story(60);
-            format!("seed {seed} healing: {wrong}\n{story}")
+            format!("seed {seed} healing: {violation}\n{story}")
         })?;
         let left: Vec<Uid> = world.server.left_pods.keys().cloned().collect();
         left.iter().for_each(|job| world.server.end_left_pods(job));
@@ -215,7 +221,7 @@ fn run_out(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), Stri
     Ok(())
 }
 
-/// Each limit that counts has to count each running pod, with or without a record of its grant.
+/// Asserts that every fenced limit counts each of its running pods, with or without a grant record.
 fn everybody_is_counted(seed: u64, world: &World) {
     for pod in world.server.pods.values() {
         let Ask::Wants(wants) = &pod.ask else {
@@ -232,8 +238,8 @@ fn everybody_is_counted(seed: u64, world: &World) {
                 || mention.limit.clone(),
                 |worker| mention.limit.child(worker),
             );
-            // Of pods with a record, only those of the family are checked:
-            // the family may have given them another worker since.
+            // Pods with a grant record are checked only for the family, which may have reassigned
+            // them to another worker since.
             let of_family = |lease: &GrantedLease| {
                 let parent = lease.limit.parent().map(|it| it.0);
                 parent.as_ref() == Some(&mention.limit) || lease.limit == mention.limit
@@ -254,7 +260,7 @@ fn everybody_is_counted(seed: u64, world: &World) {
             let counted = status.entries().any(|it| it.uid == pod.uid);
             assert!(
                 !counts || counted || limit.released.contains(&pod.uid),
-                "seed {seed}: {} runs and {place} does not count it\n{}",
+                "seed {seed}: {} is running but not counted by {place}\n{}",
                 pod.name,
                 world.server.story(40)
             );
@@ -262,8 +268,8 @@ fn everybody_is_counted(seed: u64, world: &World) {
     }
 }
 
-/// Runs the histories of the first 150 seeds, of the first
-/// `SLUICE_SEEDS`, or of `SLUICE_SEED` alone. Each has its own judge.
+/// Runs the histories for the first 150 seeds, the first `SLUICE_SEEDS` seeds, or only
+/// `SLUICE_SEED`, each with a new checker.
 pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
     if let Ok(seed) = std::env::var("SLUICE_SEED") {
         run(seed.parse().unwrap(), judge(), None).unwrap();
@@ -275,7 +281,7 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
         .unwrap_or(150);
     let mut total = BTreeMap::new();
     for seed in 0..seeds {
-        let reached = run(seed, judge(), None).unwrap_or_else(|wrong| panic!("{wrong}"));
+        let reached = run(seed, judge(), None).unwrap_or_else(|violation| panic!("{violation}"));
         for (what, count) in [
             ("open_gates", reached.open_gates),
             ("aborts", reached.aborts),
@@ -293,12 +299,13 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
     for (what, count) in &total {
         assert!(
             *count > 20,
-            "{what} happened {count} times in {seeds} seeds: the world is too tame"
+            "insufficient coverage: {what} happened only {count} times in {seeds} seeds"
         );
     }
 }
 
-/// Runs histories with each seeded bug, until the judge finds it. Returns what it says of the pods of a deleted Job.
+/// Runs histories with each seeded bug until the checker detects it. Returns the violation reported
+/// for the pods of a deleted Job.
 pub fn pods_left_unseen_are_found(judge: fn() -> Judge) -> String {
     for (wrong, reason) in Wrong::OTHERS {
         let found = found(wrong, judge);
@@ -307,8 +314,8 @@ pub fn pods_left_unseen_are_found(judge: fn() -> Judge) -> String {
     found(Wrong::PodsLeftUnseen, judge)
 }
 
-/// What the judge says of the first history with this bug in which it finds something.
+/// Returns the first violation that the checker reports in histories with this bug.
 fn found(wrong: Wrong, judge: fn() -> Judge) -> String {
     let mut found = (0..150).filter_map(|seed| run(seed, judge(), Some(wrong)).err());
-    found.next().expect("no history shows the seeded bug")
+    found.next().expect("no history exposed the seeded bug")
 }

@@ -1,23 +1,24 @@
-//! Hands the log of a history to a judge, and counts what happened in it.
+//! Feeds the log of a history to a checker, and collects coverage counts.
 
 use std::collections::BTreeSet;
 
 use super::super::*;
 use super::server::{Change, Entry, Server, entries};
 
-/// Says what is wrong with the next entry of a log, if anything is.
+/// A checker that validates the next entry of a log.
 pub type Judge = Box<dyn FnMut(&Entry) -> Result<(), String>>;
 
-/// Reads the log of a server.
+/// A cursor over a server's log.
 pub(super) struct Reader {
     judge: Judge,
     read: usize,
-    /// Pods and claims that ever held slots.
+    /// Pods and claims that have ever held slots.
     told: BTreeSet<Uid>,
     pub(super) reached: Reached,
 }
 
-/// Counts what happened in a run, because a fault that never occurred must not count as survived.
+/// Counts of what happened in a run, so that a fault that never occurred does not count as
+/// tolerated.
 #[derive(Default, Debug)]
 pub(super) struct Reached {
     pub(super) open_gates: u64,
@@ -40,7 +41,7 @@ impl Reader {
         }
     }
 
-    /// Judges and counts the new entries of the log. Returns the first thing that is wrong.
+    /// Checks and counts the new log entries. Returns the first violation.
     pub(super) fn read(&mut self, server: &Server) -> Result<(), String> {
         while let Some(entry) = server.log.get(self.read) {
             self.read += 1;

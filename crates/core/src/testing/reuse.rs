@@ -1,4 +1,5 @@
-//! Programs that use a claim for several acquisitions in turn, and give it back when the controller asks for it.
+//! Tests for clients that reuse a claim for successive acquisitions and release it when it is
+//! recalled.
 
 use super::super::*;
 use super::claims::{create, phase, release};
@@ -7,7 +8,7 @@ use super::words::{edit, is_gate_open, status, world};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
-/// A claim that its program reuses.
+/// Creates a reusable claim.
 fn kept(world: &mut World, program: &str, name: &str, slots: &str) -> Uid {
     let mut view = claim(name, slots);
     view.claim.as_mut().unwrap().reuse = Some(Reuse::new(program.into(), ReusePurpose::Hold));
@@ -26,7 +27,7 @@ fn recalled(world: &World) -> Vec<String> {
     asked.map(|view| view.name.to_string()).collect()
 }
 
-/// Time passes, and programs give back the claims that the controller asks for.
+/// Advances time while clients release their recalled claims.
 fn run(world: &mut World, milliseconds: u64) {
     for _ in 0..milliseconds / 20 {
         world.advance(20);
@@ -41,7 +42,7 @@ fn run(world: &mut World, milliseconds: u64) {
     }
 }
 
-/// How many claims each program has been granted.
+/// Returns the number of granted claims per client.
 fn shares(world: &World) -> Vec<(String, usize)> {
     let mut shares = std::collections::BTreeMap::new();
     for view in world.server.pods.values() {
@@ -63,15 +64,15 @@ fn a_program_is_asked_only_for_slots_that_other_requests_wait_for() {
         kept(&mut world, "a", name, "api=1");
     }
     world.settle(1);
-    assert_eq!(recalled(&world), [""; 0], "no request waits");
+    assert_eq!(recalled(&world), [""; 0], "no request is waiting");
     let waits = create(&mut world, pod("pod", "api=1"));
     world.drain();
     assert_eq!(recalled(&world), ["a1"]);
-    assert!(!is_gate_open(&world, &waits), "it is used still");
+    assert!(!is_gate_open(&world, &waits), "the claim is still in use");
     run(&mut world, 100);
     assert!(is_gate_open(&world, &waits));
     world.settle(10);
-    assert_eq!(recalled(&world), [""; 0], "no request waits any more");
+    assert_eq!(recalled(&world), [""; 0], "no request is still waiting");
     assert_eq!(shares(&world), [("a".to_owned(), 2)]);
 }
 
@@ -113,10 +114,14 @@ fn programs_take_turns_where_there_is_one_slot() {
     world.settle(1);
     kept(&mut world, "b", "b1", "api=1");
     run(&mut world, 60);
-    assert_eq!(shares(&world), [("b".to_owned(), 1)], "a had its turn");
+    assert_eq!(
+        shares(&world),
+        [("b".to_owned(), 1)],
+        "a's time slice is over"
+    );
     kept(&mut world, "a", "a2", "api=1");
     world.drain();
-    assert_eq!(recalled(&world), [""; 0], "b has only just begun");
+    assert_eq!(recalled(&world), [""; 0], "b's time slice has just started");
     run(&mut world, 200);
     assert_eq!(shares(&world), [("a".to_owned(), 1)]);
 }
@@ -133,8 +138,8 @@ fn a_limit_that_is_paused_or_shrunk_takes_back_what_it_would_not_grant() {
     assert_eq!(recalled(&world).len(), 1);
     edit(&mut world, "api", |spec| spec.mode = Mode::Paused);
     world.drain();
-    // The controller first asks for one claim, which tells the
-    // program. If the program does not react, it asks for all claims.
+    // The controller first recalls one claim, which notifies the client. If the client does not
+    // react, it recalls all of them.
     assert_eq!(recalled(&world).len(), 1);
     world.settle(2);
     assert_eq!(recalled(&world).len(), 3);
@@ -188,7 +193,8 @@ fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
     let asleep = world.controllers.pop().unwrap();
     let other = world.start();
     world.controllers.push(other);
-    // The new controller lists all requests for `db`. The next limits use that list too, and cost a single write each.
+    // The new controller lists all requests for `db`. Later limits reuse that list and cost a
+    // single write each.
     world.server.create_limit(limit("db"), limit_spec(1));
     world.settle(1);
     world.server.create_limit(limit("api"), limit_spec(1));

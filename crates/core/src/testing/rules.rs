@@ -1,46 +1,52 @@
-//! The CRDs' validation rules, written a second time: what the API server refuses on every write of a limit or lock.
+//! A reimplementation of the CRD validation rules that the API server applies to every write of a
+//! limit or lock.
 //!
-//! The text of the rules is `crates/api/src/rules.rs`. The contract tests of the simulation compare both.
+//! The real rules are in `crates/api/src/rules.rs`. The simulation's contract tests compare the
+//! two.
 
 use super::super::{Lease, LimitObject, LimitState, Token, Uid};
 
-/// Which rules the modelled server enforces. Many histories and simulations run without them, because a write that a rule
-/// refuses never becomes a state that a judge can see.
+/// The rules that the modelled server enforces.
+///
+/// Many histories and simulations disable them, because a rejected write never becomes a state that
+/// the checker can inspect.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Rules {
-    /// All of them.
+    /// All rules.
     All,
-    /// All but those about epochs.
+    /// All rules except those about epochs.
     WithoutEpoch,
-    /// None.
+    /// No rules.
     #[default]
     None,
 }
 
-/// A rule of the CRDs.
+/// A CRD validation rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Rule {
-    /// The leases and adopted holders have more slots than the limit.
+    /// The leases and adopted holders exceed the limit's slots.
     Sum,
-    /// `lastToken` goes back, is too great, or is below the token of a lease.
+    /// `lastToken` decreases, is too large, or is below the token of a lease.
     Token,
     /// Two entries have the same uid.
     Distinct,
-    /// The status was not computed from the batch before.
+    /// The status was not computed from the previous batch.
     BatchChain,
-    /// The epoch goes back, or one epoch has two leaders.
+    /// The epoch decreases, or one epoch has two leaders.
     Epoch,
 }
 
 impl Rule {
-    /// Whether a correct controller never breaks this rule, so that a refusal proves a bug. The other rules stop writes
-    /// that were right when they were computed.
+    /// Returns `true` if a correct controller never violates this rule, so that a rejection proves
+    /// a bug.
+    ///
+    /// The other rules reject writes that were correct when they were computed.
     pub fn is_about_bugs(self) -> bool {
         matches!(self, Self::Sum | Self::Token | Self::Distinct)
     }
 }
 
-/// The first rule that a status breaks.
+/// Returns the first rule that a status update violates.
 pub fn broken(
     rules: Rules,
     object: &LimitObject,
@@ -50,7 +56,8 @@ pub fn broken(
     if rules == Rules::None {
         return None;
     }
-    // This rule comes first: a write that was computed from an outdated status may break the others as well.
+    // Check this rule first, because a write computed from a stale status may violate the others
+    // too.
     if new.batch != old.batch && old.batch.is_some() && new.previous_batch != old.batch {
         return Some(Rule::BatchChain);
     }
@@ -80,7 +87,7 @@ pub fn broken(
     None
 }
 
-/// Sum of the units of these leases.
+/// Returns the total units of these leases.
 pub fn sum(leases: &[Lease]) -> u128 {
     leases.iter().fold(0, |sum: u128, lease| {
         sum.saturating_add(u128::from(lease.amount.units()))

@@ -1,7 +1,8 @@
-//! The API server in memory: [`server`](super::super::server) with the rules of the CRDs, admission and a log of all
-//! states. The tests of the ledger and its benchmark run on it. The simulation uses it for limits and locks.
+//! An in-memory API server: [`server`](crate::server) plus the CRD rules, admission and a log of
+//! all changes.
 //!
-//! It does not know the internals of the ledger, and stores what the real server would store.
+//! The ledger's tests and benchmark run against it, and the simulation uses it for limits and
+//! locks. It knows nothing of the ledger's internals and stores what a real server would store.
 
 use std::collections::BTreeMap;
 
@@ -10,32 +11,33 @@ use super::answers::unanswered;
 use super::rules::{Rule, Rules, broken};
 use super::told::limit_line;
 
-/// One change, as the server made it.
+/// A change to a stored object.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant)]
 pub enum Change {
-    /// A change of a limit or lock.
+    /// A change to a limit or lock.
     Limit {
-        /// Its key.
+        /// The key of the object.
         key: LimitKey,
-        /// The new version; `None` if it was deleted.
+        /// The new version, or `None` for a deletion.
         now: Option<LimitObject>,
-        /// The version before; `None` if it was created.
+        /// The previous version, or `None` for a creation.
         before: Option<LimitObject>,
     },
-    /// A change of a pod or claim.
+    /// A change to a pod or claim.
     Pod {
-        /// The new version; `None` if it was deleted.
+        /// The new version, or `None` for a deletion.
         now: Option<RequestView>,
-        /// The version before; `None` if it was created.
+        /// The previous version, or `None` for a creation.
         before: Option<RequestView>,
     },
-    /// The last pod of this Job has ended. The Job itself was deleted before.
+    /// The last pod of this previously deleted Job has terminated.
     PodsLeftEnded(RequestView),
 }
 
 impl Change {
-    /// What a controller's watch shows of this change. Of pods, it shows only those with our label.
+    /// Returns the watch event that a controller receives for this change. Pods are watched only if
+    /// they have our label.
     pub fn news(&self) -> Option<Command> {
         match self.clone() {
             Self::Limit { now: Some(now), .. } => Some(Command::LimitSeen(Box::new(now))),
@@ -47,55 +49,55 @@ impl Change {
                 let last = before.filter(|it| it.managed)?;
                 Some(Command::RequestVanished(Box::new(now.unwrap_or(last))))
             }
-            // Only a list of the Job's pods shows that.
+            // Only a list of the Job's pods reveals this.
             Self::PodsLeftEnded(_) => None,
         }
     }
 }
 
-/// A change with its time.
+/// A timestamped change.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The server's clock when it was made.
+    /// The server time of the change.
     pub at: Micros,
-    /// What changed.
+    /// The change.
     pub change: Change,
 }
 
 /// The server's state.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
-    /// The latest version that the server gave to an object.
+    /// The latest resource version assigned.
     pub version: u128,
-    /// The time by the server's clock.
+    /// The current server time.
     pub clock: Micros,
     /// All limits and locks.
     pub limits: BTreeMap<LimitKey, LimitObject>,
     /// All pods and claims.
     pub pods: BTreeMap<Uid, RequestView>,
-    /// Deleted Jobs whose pods still run.
+    /// Deleted Jobs whose pods are still running.
     pub left_pods: BTreeMap<Uid, RequestView>,
     /// All changes so far.
     pub log: Vec<Entry>,
-    /// Which rules of the CRDs are enforced.
+    /// The CRD rules that are enforced.
     pub rules: Rules,
-    /// How many objects were created.
+    /// The number of uids assigned.
     pub uids: u64,
 }
 
-/// Key of a limit in namespace `ns`.
+/// Returns the key of a limit in namespace `ns`.
 pub fn limit(name: &str) -> LimitKey {
     LimitKey::new(LimitKind::Limit, "ns".into(), name.into())
 }
 
-/// All holders of a limit or lock.
+/// Returns all leases of a limit or lock, including adopted ones.
 pub fn entries(limit: &LimitObject) -> impl Iterator<Item = &Lease> {
     let status = limit.status.read().into_iter();
     status.flat_map(|status| status.entries())
 }
 
 impl Server {
-    /// The version of the next write.
+    /// Allocates the resource version for the next write.
     pub fn next_version(&mut self) -> Version {
         self.version += 1;
         Version(self.version)
@@ -106,7 +108,7 @@ impl Server {
         self.log.push(Entry { at, change });
     }
 
-    /// The uid of the next object that is created.
+    /// Allocates a uid for a new object.
     pub fn fresh_uid(&mut self, prefix: &str) -> Uid {
         self.uids += 1;
         format!("{prefix}-{}", self.uids).into()
@@ -154,7 +156,7 @@ impl Server {
         Some(last)
     }
 
-    /// Changes a limit or lock, if it exists.
+    /// Modifies a limit or lock, if it exists.
     fn change_limit(&mut self, key: &LimitKey, change: impl FnOnce(&mut LimitObject)) {
         if let Some(mut object) = self.limits.get(key).cloned() {
             change(&mut object);
@@ -162,12 +164,13 @@ impl Server {
         }
     }
 
-    /// An operator quarantines a limit or lock, or ends that, by the annotation `sluice.dev/quarantine`.
+    /// Sets or removes the `sluice.dev/quarantine` annotation of a limit or lock, as an operator
+    /// would.
     pub fn set_aside(&mut self, key: &LimitKey, aside: bool) {
         self.change_limit(key, |it| it.set_aside = aside.then(|| "drill".into()));
     }
 
-    /// People report how many units are used outside Sluice, or nothing any more.
+    /// Sets or clears the reported usage outside Sluice.
     pub fn report(&mut self, key: &LimitKey, units: Option<Units>) {
         let counted_at = Micros(0);
         self.change_limit(key, |it| {
@@ -175,12 +178,12 @@ impl Server {
         });
     }
 
-    /// Changes what is neither spec nor status: labels, or the annotation `sluice.dev/release`.
+    /// Makes a metadata-only change, adding `released` to the `sluice.dev/release` annotation.
     pub fn touch_limit(&mut self, key: &LimitKey, released: impl IntoIterator<Item = Uid>) {
         self.change_limit(key, |it| it.released.extend(released));
     }
 
-    /// Changes the spec of a limit or lock. A write that changes nothing creates no version.
+    /// Edits the spec of a limit or lock. A no-op edit creates no new version.
     pub fn edit_spec(&mut self, key: &LimitKey, edit: impl FnOnce(&mut LimitSpec)) {
         let Some(before) = self.limits.get(key).and_then(|it| it.spec.read()) else {
             return;
@@ -209,14 +212,14 @@ impl Server {
         Some(last)
     }
 
-    /// Ends the pods of a Job that was deleted before.
+    /// Terminates the pods of a previously deleted Job.
     pub(crate) fn end_left_pods(&mut self, uid: &Uid) {
         if let Some(job) = self.left_pods.remove(uid) {
             self.record(Change::PodsLeftEnded(job));
         }
     }
 
-    /// The last `most` changes, one in each line.
+    /// Formats the last `count` changes, one per line.
     pub(crate) fn story(&self, most: usize) -> String {
         let line = |entry: &Entry| match &entry.change {
             Change::Limit { now: Some(now), .. } => limit_line(now),
@@ -233,7 +236,7 @@ impl Server {
             Change::Pod { before, .. } => {
                 format!("pod {:?} deleted", before.as_ref().map(|it| &it.name))
             }
-            Change::PodsLeftEnded(job) => format!("the pods of {} have ended", job.name),
+            Change::PodsLeftEnded(job) => format!("the pods of {} have terminated", job.name),
         };
         let skip = self.log.len().saturating_sub(most);
         self.log
@@ -244,7 +247,7 @@ impl Server {
             .join("\n")
     }
 
-    /// Does what a controller asks for. Returns the answer, if there is one.
+    /// Executes a controller's effect and returns the response, if any.
     pub fn answer(&mut self, effect: &Effect) -> Option<Command> {
         fn found<T: Clone>(object: Option<&T>) -> Found<Box<T>> {
             object.map_or(Found::Absent, |it| Found::Present(Box::new(it.clone())))
@@ -283,7 +286,7 @@ impl Server {
         Some(answer)
     }
 
-    /// Writes a status (PUT). The error is the rule that refuses the write.
+    /// Writes a status (PUT). Fails with the rule that rejects the write.
     pub fn write_status(&mut self, write: &StatusWrite) -> Result<WriteOutcome, Rule> {
         let mut object = self.limits.get(&write.limit).cloned();
         let before = object.clone();
@@ -326,7 +329,8 @@ impl Server {
         PatchOutcome::Gone
     }
 
-    /// A holder renews its claim with a number that is higher by `step`. Nothing happens if the CRD's rules refuse that.
+    /// Renews a claim, advancing its sequence number by `step`. Has no effect on the claim if the
+    /// CRD rules forbid the renewal.
     pub(crate) fn renew_claim(&mut self, uid: &Uid, step: u64) {
         self.write_claim(uid, |claim| {
             let renews = !claim.release && !claim.phase.is_final();
@@ -334,12 +338,12 @@ impl Server {
         });
     }
 
-    /// A holder releases its claim. If the claim still waits, this counts as its deletion.
+    /// Releases a claim. Releasing a pending claim counts as deleting it.
     pub(crate) fn release_claim(&mut self, uid: &Uid) {
         self.write_claim(uid, |claim| claim.release = true);
     }
 
-    /// The program of a granted claim needs it for only `copies` acquisitions from now on.
+    /// Shrinks a granted claim to `copies` concurrent acquisitions, as its client would.
     pub(crate) fn keep_copies(&mut self, uid: &Uid, copies: u32) {
         let Some(mut view) = self.pods.get(uid).cloned() else {
             return;
@@ -375,7 +379,7 @@ impl Server {
         }
     }
 
-    /// Creates, updates or deletes a derived limit.
+    /// Creates, updates or deletes a worker limit.
     pub fn write_child(&mut self, write: &ChildWrite) -> ChildOutcome {
         let mut object = self.limits.get(write.limit()).cloned();
         let fresh_uid = || self.fresh_uid("limit");

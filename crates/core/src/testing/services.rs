@@ -1,4 +1,4 @@
-//! Services beside large requests: a reservation does not keep the replacement of a service's pod out.
+//! Tests that a large request's reservation does not block the replacement of a service's pod.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::pod;
 use super::words::{create, end, is_gate_open, world};
 use super::world::World;
 
-/// A pod of a Deployment: its name has the hash of its template.
+/// Creates a pod of a Deployment, whose name contains the template hash.
 fn of_deployment(world: &mut World, name: &str) -> Uid {
     let hash = name.split('-').nth(1).unwrap();
     let mut view = pod(&format!("{name}-abcde"), "gpu=1");
@@ -15,7 +15,8 @@ fn of_deployment(world: &mut World, name: &str) -> Uid {
     create(world, view)
 }
 
-/// Two pods of the Deployment `web` have all slots, and a large request has waited until it reserves them.
+/// Returns a world in which two pods of the Deployment `web` hold all slots, and a large request
+/// has waited long enough to reserve them.
 fn reserved() -> (World, [Uid; 2], Uid) {
     let mut world = world(&[("gpu", 2)]);
     let web = ["web-1", "web-2"].map(|name| of_deployment(&mut world, name));
@@ -32,18 +33,21 @@ fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
     let other = of_deployment(&mut world, "api-1");
     end(&mut world, &web[0]);
     world.settle(2);
-    assert!(!is_gate_open(&world, &other), "it replaces nothing");
+    assert!(
+        !is_gate_open(&world, &other),
+        "this pod is not a replacement"
+    );
     let next = of_deployment(&mut world, "web-3");
     let more = of_deployment(&mut world, "web-4");
     world.settle(2);
     assert!(is_gate_open(&world, &next));
-    // The service has as many slots as before, and gets no more.
+    // The service has regained its previous slots and gets no more.
     assert!(!is_gate_open(&world, &more));
     end(&mut world, &web[1]);
     world.settle(2);
     assert!(is_gate_open(&world, &more));
     assert!(!is_gate_open(&world, &large));
-    // It ends, and nothing replaces its pods.
+    // The service shuts down, so its pods are not replaced.
     for uid in [&next, &more] {
         end(&mut world, uid);
     }
@@ -56,7 +60,7 @@ fn a_replacement_that_waits_during_a_change_of_leader_is_granted() {
     let (mut world, web, _) = reserved();
     end(&mut world, &web[0]);
     world.settle(2);
-    // The new leader does not know that the pod replaces another one.
+    // The new leader does not know that the pod is a replacement.
     let next = {
         world.controllers.clear();
         of_deployment(&mut world, "web-3")
@@ -80,6 +84,6 @@ fn a_pod_that_waits_for_a_reservation_is_told_for_whom_it_is() {
         .iter()
         .filter(|it| it.starts_with("SlotsReserved"));
     let told: Vec<&String> = told.collect();
-    let says = "room in limit ns/gpu is reserved for pod large, which asks for 2;";
+    let says = "capacity in limit ns/gpu is reserved for pod large, which requested 2;";
     assert!(told.iter().any(|it| it.contains(says)), "{:?}", world.told);
 }

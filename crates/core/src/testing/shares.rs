@@ -1,5 +1,5 @@
-//! The share of a namespace is like a limit inside the limit: order, reservations and recalls apply in it. A request that
-//! waits for its share keeps no slots from other namespaces.
+//! Tests for namespace shares. Ordering, reservations and recalls apply within a share as they do
+//! within a limit, and a request waiting for its share withholds no slots from other namespaces.
 
 use super::super::*;
 use super::claims::{create, phase};
@@ -7,7 +7,8 @@ use super::words::{ask, edit, end, is_gate_open, world_of};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
-/// `gpu` has four slots, two for each namespace, and `net` has `net` slots.
+/// Returns a world in which `gpu` has four slots, at most two per namespace, and `net` has `net`
+/// slots.
 fn world(order: Order, net: u64) -> World {
     let shared = LimitSpec {
         admits: Admits::All,
@@ -105,7 +106,10 @@ fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
         reuse.is_some_and(|reuse| reuse.usable() == 0)
     };
     assert!(is_asked(&own) != is_asked(&second), "one is enough");
-    assert!(!is_asked(&other), "its slots would not help");
+    assert!(
+        !is_asked(&other),
+        "slots of another namespace would not help"
+    );
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Golden stories: scripts in `tests/scenarios` that a reviewer can read (who asks, what is written,
-//! who is told), each with the transcript it must produce.
+//! Golden-file tests for the scenarios in `tests/scenarios`: readable scripts, each with its
+//! expected transcript.
 //!
-//! A block is a few commands, a line `----`, and what the server and the people saw. After a change
-//! that is meant to change a story, `SLUICE_BLESS=1 cargo test -p kube-sluice-core stories` writes them
-//! anew; the difference is then part of the review.
+//! A block consists of commands, a `----` line, and the resulting writes and events. After an
+//! intentional change in behaviour, regenerate the transcripts with `SLUICE_BLESS=1 cargo test -p
+//! kube-sluice-core stories` and review the diff.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,11 +18,11 @@ use super::{claim, limit_spec, lock, pod};
 
 mod telling;
 
-/// A world with a narrator.
+/// A world that runs scenario commands and records a transcript.
 struct Teller {
     world: World,
     told_events: usize,
-    /// Tokens in the order in which they appear, so that a story does not depend on a clock.
+    /// Tokens numbered in order of appearance, so that transcripts do not depend on a clock.
     tokens: BTreeMap<Token, usize>,
 }
 
@@ -35,7 +35,7 @@ impl Teller {
         }
     }
 
-    /// Does what a line says, lets everything settle, and tells what happened.
+    /// Runs one command, drains all messages, and appends the transcript to `out`.
     fn act(&mut self, line: &str, out: &mut String) {
         let mut words = line.split_whitespace();
         let Some(verb) = words.next() else { return };
@@ -121,7 +121,7 @@ impl Teller {
                     wants.fail_on_timeout = true;
                 }
                 "other-gate" => view.gates.others = true,
-                other => panic!("no option {other}"),
+                other => panic!("unknown option {other}"),
             }
         }
         create(&mut self.world, view);
@@ -140,7 +140,7 @@ impl Teller {
                 "timeout" => wants.timeout = Some(seconds(value)),
                 "or-deny" => wants.deny_missing = true,
                 "program" => claim.reuse = Some(Reuse::new(value.into(), ReusePurpose::Hold)),
-                other => panic!("no option {other}"),
+                other => panic!("unknown option {other}"),
             }
         }
         create(&mut self.world, view);
@@ -148,7 +148,7 @@ impl Teller {
 
     fn change_pod(&mut self, verb: &str, words: &[&str]) {
         let Some(mut view) = self.world.server.pods.get(&uid(words[0])).cloned() else {
-            panic!("no pod {}", words[0])
+            panic!("unknown pod {}", words[0])
         };
         match verb {
             "bind" => {
@@ -177,7 +177,7 @@ impl Teller {
                 self.world.server.delete_pod(&view.uid);
                 return;
             }
-            other => panic!("no command {other}"),
+            other => panic!("unknown command {other}"),
         }
         self.world.server.put_pod(view);
     }
@@ -187,7 +187,7 @@ fn seconds(text: &str) -> Span {
     Span::seconds(text.parse().unwrap())
 }
 
-/// The limit that a story creates with these words.
+/// Parses the arguments of a scenario's `limit` command.
 pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
     let mut spec = limit_spec(slots.parse().unwrap());
     for option in options {
@@ -224,13 +224,13 @@ pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
                     idle: Span::seconds(10),
                 });
             }
-            (other, _) => panic!("no option {other}"),
+            (other, _) => panic!("unknown option {other}"),
         }
     }
     spec
 }
 
-/// The lock that a story creates with these words.
+/// Parses the arguments of a scenario's `lock` command.
 pub fn lock_spec(options: &[&str]) -> LimitSpec {
     let idle = options.first().and_then(|it| it.strip_prefix("idle="));
     LimitSpec {
@@ -239,7 +239,7 @@ pub fn lock_spec(options: &[&str]) -> LimitSpec {
     }
 }
 
-/// Changes a limit as a command of a story says.
+/// Applies a scenario's `resize`, `mode` or `family` command to a spec.
 pub fn change(spec: &mut LimitSpec, verb: &str, to: &str) {
     match (verb, to) {
         ("resize", slots) => spec.capacity = slots.parse().unwrap(),
@@ -259,7 +259,7 @@ fn uid(name: &str) -> Uid {
     format!("uid-{name}").into()
 }
 
-/// Plays a script. Returns it with the transcript of what really happened.
+/// Runs a script and returns it with the actual transcript.
 fn play(script: &str) -> String {
     let mut teller = Teller::new();
     let mut out = String::new();
@@ -305,19 +305,19 @@ fn stories_produce_the_transcripts_that_they_contain() {
                 .zip(script.lines())
                 .find(|(is, should)| is != should);
             wrong.push(format!(
-                "{}: first difference (is, should be): {first:#?}",
+                "{}: first difference (actual, expected): {first:#?}",
                 path.display()
             ));
         }
     }
     assert!(
         wrong.is_empty(),
-        "SLUICE_BLESS=1 writes them anew:\n{}",
+        "transcripts differ; set SLUICE_BLESS=1 to regenerate them:\n{}",
         wrong.join("\n")
     );
     assert!(
         count >= 15,
-        "only {count} stories were found in {}",
+        "only {count} scenarios found in {}",
         folder.display()
     );
 }

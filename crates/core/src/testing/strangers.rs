@@ -1,8 +1,8 @@
-//! Isolation: a namespace cannot affect limits that do not serve
-//! it, and gets no more than its share of a limit that does.
+//! Tests for tenant isolation: a namespace cannot affect limits that do not admit it, and gets at
+//! most its share of those that do.
 //!
-//! The first test runs the same history twice, with and without the pods and claims of a namespace that no limit serves, and
-//! compares every state of every limit.
+//! The first test checks noninterference. It runs the same history with and without the pods and
+//! claims of a namespace that no limit admits, and compares every state of every limit.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +17,10 @@ use super::{claim, limit_spec, lock, pod};
 
 const STEPS: usize = 60;
 const SEEDS: u64 = 40;
-/// Number of recounts that an owner begins, one every two seconds.
+/// The number of recounts that an owner triggers, one every two seconds.
 const ROUNDS: u64 = 12;
 
-/// The state of a limit or lock, without fields that only tell versions apart.
+/// The state of a limit or lock, without the fields that only distinguish versions.
 type State = (LimitKey, Vec<(String, Amount)>, i64, BTreeSet<Name>, bool);
 
 fn states(world: &World) -> Vec<State> {
@@ -41,7 +41,7 @@ fn states(world: &World) -> Vec<State> {
     world.server.limits.values().map(state).collect()
 }
 
-/// Users of the namespace that owns the limits.
+/// Performs a random action in the namespace that owns the limits.
 fn owners_act(world: &mut World, dice: &mut Dice, number: usize) {
     let late = limit("late");
     match dice.roll(10) {
@@ -74,7 +74,7 @@ fn owners_act(world: &mut World, dice: &mut Dice, number: usize) {
     }
 }
 
-/// An attacker who may create pods and claims in another namespace.
+/// Performs a random action as an attacker who can create pods and claims in another namespace.
 fn stranger_acts(world: &mut World, dice: &mut Dice, number: usize) {
     let name = format!("evil{number}");
     let wants = ["gpu=1", "late=2", "fam=1", "fam:x1=1, fam:x2=1", "gpu=1000"];
@@ -93,7 +93,7 @@ fn stranger_acts(world: &mut World, dice: &mut Dice, number: usize) {
         wants.deny_missing = is_claim && dice.one_in(2);
     }
     if !is_claim && dice.one_in(3) {
-        // The pod started without our gate, perhaps with a forged record of a grant.
+        // The pod bypassed our gate, possibly with a forged grant record.
         view.gates.ours = None;
         let lease = GrantedLease {
             limit: limit(if dice.one_in(2) { "gpu" } else { "late" }),
@@ -147,7 +147,10 @@ fn a_namespace_that_a_limit_does_not_serve_cannot_affect_that_limit() {
             granted += alone.iter().map(|state| state.1.len()).sum::<usize>();
         }
     }
-    assert!(granted > 1_000, "{granted}: nothing was to be disturbed");
+    assert!(
+        granted > 1_000,
+        "too few grants for a meaningful test: {granted}"
+    );
 }
 
 #[test]
@@ -172,10 +175,13 @@ fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
     assert_eq!(reasons, [("LimitNotFound", 1), ("NamespaceFull", 3)].into());
     let other = ask(&mut world, "other", "o", "gpu=2");
     world.settle(1);
-    assert!(is_gate_open(&world, &other), "though it came last");
+    assert!(
+        is_gate_open(&world, &other),
+        "granted although it arrived last"
+    );
     end(&mut world, &greedy[0]);
     world.settle(2);
-    assert_eq!(runs(&world), 3, "one has ended, two run");
+    assert_eq!(runs(&world), 3, "one has terminated, two are running");
 }
 
 #[test]
@@ -187,7 +193,7 @@ fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
     world.settle(70);
     let next = ask(&mut world, "ns", "next", "gpu=1");
     world.settle(2);
-    assert!(!is_gate_open(&world, &next), "the slots are kept");
+    assert!(!is_gate_open(&world, &next), "the slots are reserved");
     world.settle(RESERVE_IN_VAIN_MAX.0 / 1000);
     assert!(is_gate_open(&world, &next));
     assert!(!is_gate_open(&world, &both));

@@ -1,8 +1,8 @@
-//! Describes limits and locks for people, in the story of a failed history.
+//! Formats limits and locks for the log of a failed history.
 
 use super::super::{Decay, Lease, Level, LimitObject};
 
-/// One version of a limit or lock, in one line.
+/// Formats one version of a limit or lock on a single line.
 pub fn limit_line(object: &LimitObject) -> String {
     let status = object.status.read().cloned().unwrap_or_default();
     let spec = object.spec.read();
@@ -32,7 +32,7 @@ pub fn limit_line(object: &LimitObject) -> String {
     )
 }
 
-/// Names of holders, each with its attempt, its units and the last digits of its token.
+/// Formats holder names, each with its attempt, its units and the last digits of its token.
 pub fn names(leases: &[Lease]) -> String {
     let name = |lease: &Lease| {
         let (name, amount) = (&lease.name, lease.amount.units());
@@ -43,7 +43,7 @@ pub fn names(leases: &[Lease]) -> String {
     names.join(", ")
 }
 
-/// How fast slots come back, and how much is still used.
+/// Formats the refill rate and the current level.
 fn rate(decay: Option<Decay>, level: Option<Level>) -> String {
     let decay = decay.map(|it| format!(" {} in {} ms", it.slots, it.period.0));
     let level = level.map(|it| format!(" used {}/{}", it.parts, it.parts_per_slot));

@@ -1,6 +1,6 @@
-//! Ordinary trouble of one tenant or one server, which must not stop anything else.
+//! Tests that a fault in one tenant or server does not block anything else.
 //!
-//! Pods that cannot be patched, limits that are edited without end, wrong clocks, full lists of holders.
+//! Covers unpatchable pods, continuously edited limits, incorrect clocks and full holder lists.
 
 use super::super::bounds::{CLOCK_SETTLES_AFTER, LEASES_MAX, RECOUNT_RAISES_IN_FLIGHT};
 use super::super::*;
@@ -17,7 +17,7 @@ fn key_in(namespace: &str, name: &str) -> LimitKey {
     LimitKey::new(LimitKind::Limit, namespace.into(), name.into())
 }
 
-/// A gated pod that waits for one slot of a limit in its own namespace.
+/// Creates a gated pod that requests slots of limits in its own namespace.
 fn pod_in(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(&format!("{namespace}-{name}"), slots);
     view.namespace = namespace.into();
@@ -67,14 +67,14 @@ fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
     assert!(status(&world, "gpu").fenced);
     assert!(is_gate_open(&world, &other));
     assert_eq!(state(&world, &stuck[0]), Some(RequestState::Aborting));
-    // The stuck pods go on as soon as they can be patched.
+    // The stuck pods proceed as soon as they can be patched.
     world.unpatchable.clear();
     end(&mut world, &other);
     world.settle(60);
     assert_eq!(
         stuck.iter().filter(|it| is_gate_open(&world, it)).count(),
         1,
-        "one slot, one of them"
+        "exactly one pod gets the slot"
     );
 }
 
@@ -100,7 +100,7 @@ fn a_limit_that_is_edited_every_two_seconds_grants() {
         .collect();
     world.settle(1);
     world.server.create_limit(limit("gpu"), limit_spec(50));
-    // Each message takes a while, so that no recount ends between two edits.
+    // Deliver messages slowly, so that no recount completes between two edits.
     for round in 0..40 {
         edit(&mut world, "gpu", |spec| spec.capacity = 50 + round % 2);
         for _ in 0..60 {
@@ -113,7 +113,7 @@ fn a_limit_that_is_edited_every_two_seconds_grants() {
 
 fn patient_pod(world: &mut World, name: &str, timeout: Span) -> Uid {
     let mut view = pod(name, "gpu=1");
-    // Timestamps have whole seconds.
+    // Timestamps have a resolution of one second.
     view.arrival = Micros(world.server.clock.0 / 1_000_000 * 1_000_000);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.timeout = Some(timeout);
@@ -144,7 +144,7 @@ fn a_clock_that_steps_ahead_fails_no_pod() {
     world.server.clock.0 += 2 * HOUR;
     world.settle(60);
     assert!(!has_ended(&world, &before));
-    // The server's clock is right when it stamps this pod.
+    // The server's clock is correct when it timestamps this pod.
     world.server.clock.0 -= 2 * HOUR;
     let during = patient_pod(&mut world, "during", Span::seconds(3_600));
     world.server.clock.0 += 2 * HOUR;
@@ -181,7 +181,7 @@ fn a_request_keeps_its_place_while_a_limit_has_all_holders_it_can_list() {
     let mut running = vec![ask(&mut world, "ns", "small-first", "small=1")];
     world.settle(1);
     let both = ask(&mut world, "ns", "both", "big=1, small=4");
-    // Both limits are in steady use: a holder ends and another one comes.
+    // Both limits have steady turnover: each terminated holder is replaced by a new request.
     for (round, holder) in big.iter().take(90).enumerate() {
         end(&mut world, holder);
         ask(&mut world, "ns", &format!("more{round}"), "big=1");

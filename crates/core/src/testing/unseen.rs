@@ -1,4 +1,5 @@
-//! What happens while no controller runs, or before a controller has looked again.
+//! Tests for changes that happen while no controller is running, or before a controller has
+//! reconciled them.
 
 use super::super::*;
 use super::server::limit;
@@ -30,7 +31,10 @@ fn a_pod_that_ended_without_proof_counts_in_a_limit_that_was_created_again() {
     world.controllers.push(controller);
     let b = world.server.put_pod(pod("b", "gpu=1")).uid;
     world.settle(60);
-    assert!(!is_gate_open(&world, &b), "the containers of a may run");
+    assert!(
+        !is_gate_open(&world, &b),
+        "the containers of a may still be running"
+    );
 }
 
 #[test]
@@ -46,9 +50,12 @@ fn slots_kept_for_a_pod_that_may_run_are_free_when_its_gate_is_back() {
             .is_some_and(|it| it.is_doubtful(&a))
     };
     while !is_doubtful(&world) {
-        assert!(world.step(), "slots are kept for it until it was read");
+        assert!(
+            world.step(),
+            "slots are reserved until the pod has been read"
+        );
     }
-    // A backup was restored.
+    // Simulate a restored backup.
     world.server.put_pod(pod("a", "gpu=1"));
     world.settle(5);
     assert!(is_gate_open(&world, &a));

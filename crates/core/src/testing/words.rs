@@ -1,4 +1,4 @@
-//! Helpers of the directed tests: small worlds, what people and kubelets do in them, and what can be seen there.
+//! Helpers for the directed tests: small worlds, user and kubelet actions, and accessors.
 
 use std::sync::Arc;
 
@@ -7,19 +7,20 @@ use super::server::limit;
 use super::world::World;
 use super::{limit_spec, pod};
 
-/// A whole Job that waits, as the ledger sees it.
+/// The ledger's view of a waiting Job.
 pub(super) const SUSPENDED: JobView = JobView {
     suspended: true,
     lacks_pods: false,
     failing: false,
 };
 
-/// A cluster without faults, with one controller and these limits, each with its number of slots.
+/// Returns a fault-free cluster with one controller and these limits, given as names and slot
+/// counts.
 pub(super) fn world(limits: &[(&str, u64)]) -> World {
     world_of(limits.iter().map(|it| (it.0, limit_spec(it.1))))
 }
 
-/// The same with a full spec for each limit.
+/// Like [`world`], but with a full spec for each limit.
 pub(super) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)>) -> World {
     let mut world = World::new(1, 0, 1);
     for (name, spec) in limits {
@@ -29,21 +30,21 @@ pub(super) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)
     world
 }
 
-/// Creates a pod or claim, one second after the one before.
+/// Creates a pod or claim, one second after the previous one.
 pub(crate) fn create(world: &mut World, mut view: RequestView) -> Uid {
     world.server.clock.0 += 1_000_000;
     view.arrival = world.server.clock;
     world.server.put_pod(view).uid
 }
 
-/// Creates a pod of some namespace that asks for slots of limits in `ns`.
+/// Creates a pod in `namespace` that requests slots of limits in `ns`.
 pub(super) fn ask(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(name, slots);
     view.namespace = namespace.into();
     create(world, view)
 }
 
-/// Ends a pod as its kubelet does, or a claim as its holder does, which releases it.
+/// Terminates a pod as its kubelet would, or releases a claim as its holder would.
 pub(super) fn end(world: &mut World, uid: &Uid) {
     let mut view = world.server.pods[uid].clone();
     match &view.claim {
@@ -62,7 +63,7 @@ pub(super) fn end(world: &mut World, uid: &Uid) {
     }
 }
 
-/// The pod with annotations that ask for other slots. The parsed request follows the text.
+/// Returns the pod with its annotations and parsed request changed to `slots`.
 pub(super) fn edited(view: RequestView, slots: &str) -> RequestView {
     RequestView {
         ask: pod("x", slots).ask,
@@ -75,18 +76,18 @@ pub(super) fn edited(view: RequestView, slots: &str) -> RequestView {
     }
 }
 
-/// Adds a limit or lock to what a request asks for.
+/// Adds a limit or lock to a request.
 pub(super) fn also_asks(wants: &mut Wants, limit: LimitKey, amount: Amount) {
     let more = Mention { limit, amount };
     wants.mentions = wants.mentions.iter().cloned().chain([more]).collect();
 }
 
-/// The owner of a limit edits it.
+/// Edits the spec of a limit.
 pub(super) fn edit(world: &mut World, name: &str, edit: impl FnOnce(&mut LimitSpec)) {
     world.server.edit_spec(&limit(name), edit);
 }
 
-/// An operator says that this holder of a limit has ended.
+/// Releases a holder of a limit, as an operator would.
 pub(super) fn release_by_word(world: &mut World, name: &str, uid: &Uid) {
     world.server.touch_limit(&limit(name), [uid.clone()]);
 }
@@ -99,7 +100,7 @@ pub(super) fn has_ended(world: &World, uid: &Uid) -> bool {
     world.server.pods[uid].progress.phase == PodPhase::Terminal
 }
 
-/// The state of a request in the first controller.
+/// Returns the state of a request in the first controller.
 pub(super) fn state(world: &World, uid: &Uid) -> Option<RequestState> {
     world.controllers[0].ledger.request_state(uid)
 }
@@ -108,7 +109,7 @@ pub(super) fn status<'a>(world: &'a World, name: &str) -> &'a LimitState {
     world.server.limits[&limit(name)].status.read().unwrap()
 }
 
-/// Names of the holders of a limit.
+/// Returns the names of a limit's holders.
 pub(super) fn holders(world: &World, name: &str) -> Vec<String> {
     let entries = status(world, name).entries();
     entries.map(|it| it.name.to_string()).collect()

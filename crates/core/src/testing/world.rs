@@ -1,8 +1,9 @@
-//! A world of one modelled server and several ledgers that all believe they lead, driven by one seed.
+//! A deterministic simulation of one API server and several ledgers that all act as the leader,
+//! driven by one seed.
 //!
-//! Every message is a step of its own: a watch event, a request that reaches the server, or its answer. Faults hit
-//! messages: the server applies a write and its answer is lost, a write arrives later than its sender was told, or it
-//! never arrives. Controllers crash and start again from lists.
+//! Each message is a separate step: a watch event, a request reaching the server, or its response.
+//! Injected faults lose the response to an applied write, delay a write until after its sender has
+//! timed out, or drop it. Controllers also crash and restart from lists.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,30 +15,30 @@ use super::rules::Rules;
 use super::server::Server;
 use super::wrong::{Wrong, impatient};
 
-/// The server's clock at the beginning.
+/// The initial server time.
 const BEGIN: Micros = Micros(1_000_000_000_000);
-/// Maximum number of messages that may move without time passing. More than that are an endless loop.
+/// The maximum number of messages delivered without time advancing. More indicates a livelock.
 const STEPS_AT_ONCE_MAX: u64 = 20_000;
-/// With up to this many requests, the ledger is audited after
-/// each message; with twice as many, after every second message.
+/// With up to this many requests, the ledger is audited after every message. With twice as many, it
+/// is audited after every second message, and so on.
 const REQUESTS_AUDITED: usize = 50;
 
-/// A controller: its ledger, and the messages between it and the server.
+/// A controller's ledger and its in-flight messages.
 pub(crate) struct Controller {
     pub(crate) ledger: Ledger,
-    /// How much of the server's log its watches have shown.
+    /// The number of log entries that its watches have delivered.
     shown: usize,
-    /// Effects that have not reached the server.
+    /// Effects that have not reached the server yet.
     outbox: VecDeque<Effect>,
-    /// Answers that have not come back.
+    /// Responses that have not reached the controller yet.
     inbox: VecDeque<Command>,
-    /// Writes that will still reach the server, although their sender got no answer.
+    /// Writes that will still reach the server although their sender has timed out.
     late: Vec<Effect>,
-    /// Messages since the last audit.
+    /// The number of messages since the last audit.
     unaudited: usize,
 }
 
-/// The server, its controllers and the faults that their messages meet.
+/// The server, its controllers and the fault configuration.
 #[derive(Default)]
 pub(crate) struct World {
     pub(crate) server: Server,
@@ -45,22 +46,22 @@ pub(crate) struct World {
     pub(crate) tick: u64,
     pub(crate) dice: Dice,
     seed: u64,
-    /// One in this many messages meets a fault; 0: none does.
+    /// One in this many messages is hit by a fault. 0 disables faults.
     pub(crate) faults: u64,
     pub(crate) told: Vec<String>,
-    /// How many times controllers have listed all requests.
+    /// The number of times controllers have listed all requests.
     pub(crate) lists: u64,
-    /// The server applies the next write, but the answer is lost.
+    /// Whether to apply the next write but lose its response.
     pub(crate) lose_next: bool,
-    /// The next patch of a pod is denied by a policy.
+    /// Whether a policy denies the next patch of a pod.
     pub(crate) deny_next: bool,
-    /// Patches that a policy denies.
+    /// Patch kinds that a policy denies.
     pub(crate) denied: Vec<PatchKind>,
-    /// Pods that no account may patch.
+    /// Pods that no account has permission to patch.
     pub(crate) unpatchable: Vec<Uid>,
-    /// The seeded bug, if there is one.
+    /// The seeded bug, if any.
     pub(crate) wrong: Option<Wrong>,
-    /// The server refuses each status with a lease of these holders, by a rule that controllers do not know.
+    /// Holders whose leases make the server reject a status, by a rule unknown to the controllers.
     pub(crate) unwelcome: Vec<Uid>,
     starts: u64,
 }
@@ -70,7 +71,7 @@ impl World {
         Self::with(None, seed, faults, controllers)
     }
 
-    /// A world with a seeded bug.
+    /// Creates a world with an optional seeded bug.
     pub(crate) fn with(wrong: Option<Wrong>, seed: u64, faults: u64, controllers: usize) -> Self {
         let mut world = Self {
             wrong,
@@ -100,7 +101,7 @@ impl World {
         }
     }
 
-    /// Starts a controller: it lists all objects, and leads.
+    /// Starts a controller, which lists all objects and becomes the leader.
     pub(crate) fn start(&mut self) -> Controller {
         self.starts += 1;
         let id = match self.wrong {
@@ -110,7 +111,7 @@ impl World {
         let mut ledger = Ledger::new(options(&id));
         let now = self.now();
         self.list(&mut ledger);
-        // Every controller of this world believes that it leads, so that they compete.
+        // Every controller acts as the leader, so that they compete.
         let epoch = ledger.epoch_needed();
         ledger.handle(now, Command::Lead { epoch });
         let shown = self.server.log.len();
@@ -126,7 +127,7 @@ impl World {
         controller
     }
 
-    /// A controller that was asleep lists all objects. It does not see the changes in between.
+    /// Resumes a suspended controller, which relists all objects and misses the changes in between.
     pub(crate) fn wake(&mut self, mut controller: Controller) {
         self.list(&mut controller.ledger);
         controller.shown = self.server.log.len();
@@ -160,7 +161,8 @@ impl World {
         }
     }
 
-    /// A controller crashes, and a new one takes its place. Writes that the old one has sent may still arrive.
+    /// Crashes a controller and replaces it with a new one. Writes sent by the old one may still
+    /// arrive.
     pub(crate) fn crash(&mut self, index: usize) {
         let fresh = self.start();
         let old = std::mem::replace(&mut self.controllers[index], fresh);
@@ -168,7 +170,7 @@ impl World {
         self.controllers[index].late.extend(writes);
     }
 
-    /// Time passes.
+    /// Advances all clocks.
     pub(crate) fn advance(&mut self, milliseconds: u64) {
         self.tick += milliseconds;
         self.server.clock = Micros(self.server.clock.0 + milliseconds * 1000);
@@ -179,7 +181,7 @@ impl World {
         }
     }
 
-    /// Moves one message, chosen by the dice. Returns whether there was one.
+    /// Delivers one randomly chosen message. Returns `false` if there was none.
     pub(crate) fn step(&mut self) -> bool {
         let index = self.dice.roll(self.controllers.len() as u64) as usize;
         for offset in 0..self.controllers.len() {
@@ -189,7 +191,7 @@ impl World {
                 let moved = match (first + kind) % 3 {
                     0 => self.show(index),
                     1 => self.deliver(index),
-                    _ => self.answer(index),
+                    _ => self.deliver_response(index),
                 };
                 if moved {
                     return true;
@@ -199,7 +201,7 @@ impl World {
         false
     }
 
-    /// The watch of a controller shows the next change.
+    /// Delivers the next watch event to a controller.
     fn show(&mut self, index: usize) -> bool {
         let now = self.now();
         let controller = &mut self.controllers[index];
@@ -217,7 +219,7 @@ impl World {
         true
     }
 
-    /// The next request of a controller reaches the server, or meets a fault on the way.
+    /// Delivers a controller's next request to the server, possibly injecting a fault.
     fn deliver(&mut self, index: usize) -> bool {
         let late = self.controllers[index].late.len() as u64;
         if late > 0 && (self.controllers[index].outbox.is_empty() || self.dice.one_in(4)) {
@@ -243,7 +245,7 @@ impl World {
         } else {
             9
         };
-        let answer = match fault {
+        let response = match fault {
             _ if self.lose_next && is_write(&effect) => {
                 self.lose_next = false;
                 self.apply(&effect);
@@ -259,20 +261,20 @@ impl World {
                 unanswered(&effect)
             }
             2 if is_write(&effect) => {
-                let answer = unanswered(&effect);
+                let response = unanswered(&effect);
                 self.controllers[index].late.push(effect);
-                answer
+                response
             }
             3 if is_write(&effect) => refused(&effect),
             4 if is_write(&effect) => overloaded(&effect),
             _ => self.apply(&effect),
         };
-        self.controllers[index].inbox.extend(answer);
+        self.controllers[index].inbox.extend(response);
         true
     }
 
-    /// The next answer reaches its controller.
-    fn answer(&mut self, index: usize) -> bool {
+    /// Delivers the next response to a controller.
+    fn deliver_response(&mut self, index: usize) -> bool {
         let now = self.now();
         let controller = &mut self.controllers[index];
         let Some(command) = controller.inbox.pop_front() else {
@@ -283,7 +285,7 @@ impl World {
         true
     }
 
-    /// The server does what is asked, unless a policy of this cluster denies it, and answers.
+    /// Executes an effect on the server, unless a policy denies it, and returns the response.
     fn apply(&mut self, effect: &Effect) -> Option<Command> {
         match effect {
             Effect::WriteStatus(write) => {
@@ -312,7 +314,7 @@ impl World {
         self.server.answer(effect)
     }
 
-    /// Time passes, and after each tenth of a second all messages arrive.
+    /// Advances time in steps of 100 ms, delivering all messages after each step.
     pub(crate) fn settle(&mut self, seconds: u64) {
         for _ in 0..seconds * 10 {
             self.drain();
@@ -321,14 +323,17 @@ impl World {
         self.drain();
     }
 
-    /// Moves messages until none is left. Panics if there is no end to them.
+    /// Delivers messages until none remain. Panics on a livelock.
     pub(crate) fn drain(&mut self) {
         for _ in 0..STEPS_AT_ONCE_MAX {
             if !self.step() {
                 return;
             }
         }
-        panic!("messages do not come to an end:\n{}", self.server.story(12));
+        panic!(
+            "livelock: messages keep being sent:\n{}",
+            self.server.story(12)
+        );
     }
 }
 
@@ -340,7 +345,8 @@ fn collect(controller: &mut Controller, seed: u64, server: &Server) {
         if controller.ledger.leads() {
             break;
         }
-        // Another controller has written with a higher epoch. This one raises its epoch and goes on leading.
+        // Another controller has written with a higher epoch. Raise the epoch and remain the
+        // leader.
         let now = controller.ledger.context.now;
         let epoch = controller.ledger.epoch_needed();
         controller.ledger.handle(now, Command::Lead { epoch });

@@ -1,26 +1,28 @@
-//! Seeded bugs of the random histories. Each is something that the histories take for granted, or that a controller must not
-//! do, and the judge has to find it (`crates/core/tests/histories`).
+//! Seeded bugs for the random histories.
+//!
+//! Each one breaks an assumption of the histories or a rule for controllers, and the checker must
+//! detect it (`crates/core/tests/histories`).
 
 use super::super::*;
 
-/// How long a controller with [`Wrong::SilenceFrees`] waits for a program that keeps slots.
+/// How long a controller with [`SeededBug::SilenceFrees`] waits for a client with pooled slots.
 const PATIENCE: Span = Span::seconds(5);
 
-/// What is wrong in a history.
+/// A bug injected into a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wrong {
-    /// Controllers believe that the pods of a deleted Job have ended.
+    /// Controllers assume that the pods of a deleted Job have terminated.
     PodsLeftUnseen,
-    /// Controllers free the slots that a program keeps for its next acquisition when it is silent for a while.
+    /// Controllers free a client's pooled slots after a short time without renewals.
     SilenceFrees,
-    /// All controllers have the same id, so that two of their writes can have the same name.
+    /// All controllers share one id, so their batch ids can collide.
     IdsRepeat,
-    /// The server's clock, from which the tokens of a new limit begin, stands still.
+    /// The server's clock, from which the tokens of a new limit start, is frozen.
     ClockStands,
 }
 
 impl Wrong {
-    /// All but the first, and a part of what the judge says of each.
+    /// All bugs except the first, each with a substring of the expected violation.
     pub(super) const OTHERS: [(Self, &str); 3] = [
         (Self::SilenceFrees, "after its last renewal"),
         (Self::IdsRepeat, "without a new batch"),
@@ -28,7 +30,8 @@ impl Wrong {
     ];
 }
 
-/// What a controller with [`Wrong::SilenceFrees`] reads of a claim.
+/// Shortens the lease of a reusable claim, as a controller with [`SeededBug::SilenceFrees`] would
+/// read it.
 pub(super) fn impatient(mut command: Command) -> Command {
     if let Command::RequestSeen(view) = &mut command
         && let Some(claim) = &mut view.claim

@@ -1,4 +1,4 @@
-//! Limits and locks as the judge reads them. The simulation shows them in the same way.
+//! Converts limits and locks to the checker's types. The simulation uses the same conversion.
 
 use sluice_core::{
     Admits, Amount, Attempt, Decay, HolderKind, Lease, Level, LimitKey, LimitKind, LimitObject,
@@ -6,7 +6,7 @@ use sluice_core::{
 };
 use sluice_judge::{Kind, ObjectRef, objects};
 
-/// The name of a limit or lock.
+/// Returns the checker's reference to a limit or lock.
 pub(crate) fn place(key: &LimitKey) -> ObjectRef {
     let kind = match key.kind {
         LimitKind::Limit => Kind::Limit,
@@ -15,7 +15,7 @@ pub(crate) fn place(key: &LimitKey) -> ObjectRef {
     ObjectRef::new(kind, key.namespace.as_str(), key.name.as_str())
 }
 
-/// One version of a limit or lock.
+/// Converts one version of a limit or lock.
 pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
     let spec = object.spec.read();
     let family = spec.and_then(|it| it.family.as_ref());
@@ -106,7 +106,8 @@ fn entry(lease: &Lease) -> objects::Entry {
     }
 }
 
-/// The core counts a period in milliseconds, and the judge in seconds. With 1,000 times the slots, the rate is the same.
+/// The core measures a period in milliseconds and the checker in seconds. Multiplying the slots by
+/// 1,000 preserves the rate.
 fn decay(decay: Decay) -> objects::Decay {
     objects::Decay {
         slots: i64::from(decay.slots).saturating_mul(1_000),

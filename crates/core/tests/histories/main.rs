@@ -1,7 +1,7 @@
-//! The long random histories. They are a separate test target, so that the other tests of the core take seconds. The
-//! project's judge sees every change.
+//! Runs the long random histories, passing every change to the history checker.
 //!
-//! `SLUICE_SEED=n cargo test -p kube-sluice-core --features testing --test histories` replays a seed.
+//! This is a separate test target so that the other core tests finish in seconds. To replay a seed,
+//! run `SLUICE_SEED=n cargo test -p kube-sluice-core --features testing --test histories`.
 
 mod limits;
 mod requests;
@@ -13,11 +13,11 @@ use sluice_core::testing::server::{Change, Entry};
 use sluice_core::{GrantedLease, Uid};
 use sluice_judge::{Assumptions, Judge, Scope, Write};
 
-/// A judge that reads the log of a server in memory. It returns the first thing that is wrong.
+/// Returns a checker for the log of an in-memory server, which reports the first violation.
 fn judge() -> random::Judge {
     let mut judge = Judge::new(&Scope::Everything, Assumptions::none().exact_times());
     let mut revision = 0;
-    // The holders that each limit counts, and deleted Jobs whose pods may still run.
+    // The holders that each limit counts, and deleted Jobs whose pods may still be running.
     let (mut counted, mut jobs) = (BTreeMap::new(), BTreeSet::new());
     Box::new(move |entry: &Entry| {
         let (place, write) = match &entry.change {
@@ -27,8 +27,8 @@ fn judge() -> random::Judge {
                 let holders: BTreeSet<Uid> = entries.map(|it| it.uid.clone()).collect();
                 let before = counted.insert(key.clone(), holders).unwrap_or_default();
                 if now.is_none() {
-                    // A controller finds the pods of a deleted Job only by its
-                    // lease, so the next limit of this name may miss them.
+                    // A controller finds the pods of a deleted Job only through its lease, so the
+                    // next limit with this name may miss them.
                     before
                         .intersection(&jobs)
                         .for_each(|it| judge.excuse(it.as_str()));
@@ -44,7 +44,8 @@ fn judge() -> random::Judge {
                     // A recount may miss a pod without our label.
                     judge.excuse(view.uid.as_str());
                 }
-                // The pods of a deleted Job may still run. For the judge, a Job exists as long as its pods.
+                // The pods of a deleted Job may still be running. To the checker, a Job exists as
+                // long as its pods do.
                 let leaves_pods = now.is_none() && requests::is_started_job(view);
                 if leaves_pods {
                     jobs.insert(view.uid.clone());

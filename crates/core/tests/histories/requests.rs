@@ -1,4 +1,4 @@
-//! Pods and claims of the histories as the judge reads them.
+//! Converts the pods and claims of a history to the checker's types.
 
 use sluice_core::{
     Amount, Ask, ClaimPhase, ClaimView, Containers, Granted, GrantedLease, HolderKind, Name,
@@ -8,7 +8,7 @@ use sluice_judge::{Kind, ObjectRef, Write, objects};
 
 use crate::limits::{self, amount, attempt, number};
 
-/// The name of a pod or claim.
+/// Returns the checker's reference to a pod or claim.
 pub(crate) fn place(view: &RequestView) -> ObjectRef {
     let kind = match view.kind() {
         HolderKind::Pod => Kind::Pod,
@@ -18,7 +18,7 @@ pub(crate) fn place(view: &RequestView) -> ObjectRef {
     ObjectRef::new(kind, view.namespace.as_str(), view.name.as_str())
 }
 
-/// A version of a pod or claim, or its deletion if `is_there` is false.
+/// Converts a version of a pod or claim, or its deletion if `exists` is false.
 pub(crate) fn write(view: &RequestView, is_there: bool) -> Write {
     match &view.claim {
         Some(it) => Write::Claim(is_there.then(|| claim(view, it))),
@@ -26,7 +26,7 @@ pub(crate) fn write(view: &RequestView, is_there: bool) -> Write {
     }
 }
 
-/// Whether this is a Job that was started, and so has pods.
+/// Returns `true` if this is a started Job, which therefore has pods.
 pub(crate) fn is_started_job(view: &RequestView) -> bool {
     view.job.is_some() && view.is_gate_open() && view.progress.phase == PodPhase::Live
 }
@@ -97,7 +97,7 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
     }
 }
 
-/// What a request asks to hold, or with `for_rate`, what it takes from limits with a rate.
+/// Returns the slots that a request holds or, with `for_rate`, takes from rate limits.
 fn mentions(view: &RequestView, for_rate: bool) -> Result<Vec<objects::Mention>, String> {
     let wants = match &view.ask {
         Ask::Wants(wants) => wants,

@@ -1,4 +1,4 @@
-//! The arithmetic of levels is exact, no matter in how many steps time passes.
+//! Tests that level arithmetic is exact, however finely time is divided.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use crate::limit::Limit;
 
 #[test]
 fn no_fraction_is_lost_over_a_million_tiny_steps() {
-    // 3 slots in 7 s: what comes back in a millisecond is a whole number only in parts.
+    // At 3 slots per 7 s, the refill per millisecond is an integer only when counted in parts.
     let rate = decay(3, 7);
     let full = Level::EMPTY.rescaled(rate).with(1_000);
     let start = Gauge {
@@ -19,13 +19,13 @@ fn no_fraction_is_lost_over_a_million_tiny_steps() {
     for tick in 1..=1_000_000 {
         let at = Tick(tick);
         stepped = Gauge {
-            level: stepped.now(at),
+            level: stepped.level_at(at),
             at,
             ..stepped
         };
     }
-    assert_eq!(stepped.level, start.now(Tick(1_000_000)));
-    // 1000 s give 428 4/7 slots back: 571 3/7 are left.
+    assert_eq!(stepped.level, start.level_at(Tick(1_000_000)));
+    // 1000 s refill 428 4/7 slots, which leaves 571 3/7.
     assert_eq!(stepped.level.parts, 1_000 * 7_000 - 3 * 1_000_000);
     assert_eq!(stepped.level.slots(), 572);
 }
@@ -89,7 +89,8 @@ fn object(spec: LimitSpec, level: Option<Level>) -> LimitObject {
     }
 }
 
-/// A watch may show the same status again after the edit. The time before the edit still counts by the old decay.
+/// The watch may deliver the same status again after the edit. The time before the edit must still
+/// be counted at the old rate.
 #[test]
 fn time_before_a_change_of_the_decay_counts_by_the_old_decay() {
     let level = Level {
@@ -110,7 +111,7 @@ fn time_before_a_change_of_the_decay_counts_by_the_old_decay() {
     };
     for (of, at, left) in [
         (decay(1, 6), 1_100, 12_000),
-        // Two seconds of one slot in six: a third of a slot.
+        // Two seconds at one slot per six seconds refill a third of a slot.
         (decay(3, 10), 3_000, 16_667),
         (decay(3, 10), 3_000, 16_667),
     ] {

@@ -1,4 +1,5 @@
-//! Rates: exact arithmetic, the pace of grants under all kinds of faults, and what becomes of a take.
+//! Tests for rate limits: exact arithmetic, the grant rate under faults, and the lifecycle of a
+//! take.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ mod parts;
 mod requests;
 mod whatever;
 
-/// This many slots come back in this many seconds.
+/// Returns a refill rate of `slots` per `seconds`.
 fn decay(slots: u32, seconds: u64) -> Decay {
     Decay {
         slots,
@@ -31,7 +32,7 @@ fn rated(capacity: u64, decay: Decay) -> LimitSpec {
     }
 }
 
-/// A gated pod that takes from `rates`, and holds `slots` (`"gpu=1, db=2"`).
+/// Returns a gated pod that takes from `rates` and holds `slots` (`"gpu=1, db=2"`).
 fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
     let mut view = pod(name, slots);
     if let Ask::Wants(own) = &mut view.ask {
@@ -46,9 +47,9 @@ fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
     view
 }
 
-/// The same mentions, but taken for a rate.
-fn taken(ask: Ask) -> Vec<Mention> {
-    let Ask::Wants(wants) = ask else {
+/// Converts the mentions in `ask` to takes from a rate limit.
+fn taken(request: Ask) -> Vec<Mention> {
+    let Ask::Wants(wants) = request else {
         unreachable!()
     };
     let takes = wants.mentions.iter().map(|it| Mention {
@@ -58,7 +59,7 @@ fn taken(ask: Ask) -> Vec<Mention> {
     takes.collect()
 }
 
-/// A claim of kind `RateLimit`.
+/// Returns a claim of kind `RateLimit`.
 fn rate_claim(name: &str, rates: &str) -> RequestView {
     let mut view = claims::claim(name, rates, 15);
     let takes = taken(view.ask.clone());
@@ -84,7 +85,7 @@ fn ask(world: &mut World, view: RequestView) {
     world.drain();
 }
 
-/// Lets time pass in small steps, and does all work that comes up after each step.
+/// Advances time in small steps, draining all work after each step.
 fn pass(world: &mut World, milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
         world.advance(10);
@@ -109,7 +110,7 @@ fn status(world: &World) -> Arc<LimitState> {
         .unwrap()
 }
 
-/// Units that have a lease, and slots that were used and have not come back.
+/// Returns the leased units and the slots that await refill.
 fn taken_and_used(world: &World) -> (u64, Option<u64>) {
     let status = status(world);
     (status.units(), status.level.map(Level::slots))
@@ -121,7 +122,7 @@ fn end(world: &mut World, name: &str) {
     world.drain();
 }
 
-/// A kubelet reports the end of a pod.
+/// Reports a pod as terminated, as a kubelet would.
 fn put_ended(world: &mut World, mut view: RequestView) {
     view.node.get_or_insert("node-1".into());
     view.progress.phase = PodPhase::Terminal;
@@ -129,9 +130,9 @@ fn put_ended(world: &mut World, mut view: RequestView) {
     world.server.put_pod(view);
 }
 
-/// What is used now, in parts, by the status and the time since it was written.
+/// Returns the current level in parts, from the status and the time since it was written.
 fn parts(world: &World) -> u64 {
     let context = &world.controllers[0].ledger.context;
     let api = context.limits.get(&limit("api")).unwrap();
-    api.gauge.now(context.now.tick).parts
+    api.gauge.level_at(context.now.tick).parts
 }

@@ -1,4 +1,4 @@
-//! How fast takes are granted, and how releases, new leaders, lost answers and edits change that.
+//! Tests for the grant rate, and how releases, failovers, lost responses and edits affect it.
 
 use super::*;
 
@@ -17,42 +17,42 @@ fn a_burst_and_then_exactly_the_rate() {
     }
 }
 
-/// Of 89 tries, one each 0.45 s, on 10 slots at 2/s, Prefect grants 50.
+/// With 10 slots at 2/s and one attempt every 0.45 s, Prefect grants only 50 of 89 attempts.
 #[test]
 fn tries_that_come_slower_than_the_rate_are_all_granted() {
     let mut world = world(10, decay(2, 1));
     for number in 0..89 {
         ask(&mut world, rate_pod(&format!("p{number}"), "api=1", ""));
         let view = &world.server.pods[&uid(&format!("p{number}"))];
-        assert!(view.is_gate_open(), "try {number}");
+        assert!(view.is_gate_open(), "attempt {number}");
         pass(&mut world, 450);
     }
 }
 
-/// In Prefect, a release of 4 slots also freed the slots of two other holders.
+/// In Prefect, releasing 4 slots also freed the slots of two other holders.
 #[test]
 fn a_release_gives_back_its_own_slots_once_and_in_time() {
     let mut world = world(10, decay(1, 10));
     ask(&mut world, pod("four", "api=4"));
     ask(&mut world, pod("three", "api=3"));
     ask(&mut world, pod("two", "api=2"));
-    // Held slots do not drain, however long.
+    // Held slots never drain.
     pass(&mut world, 60_000);
     assert_eq!((status(&world).in_use, status(&world).level), (9, None));
     end(&mut world, "four");
     let after = status(&world);
-    assert_eq!(after.in_use, 5, "the others hold what they held");
+    assert_eq!(after.in_use, 5, "the other holders keep their slots");
     assert_eq!(after.level.map(Level::slots), Some(4));
     ask(&mut world, rate_pod("next", "api=2", ""));
     pass(&mut world, 9_980);
     assert_eq!(
         opened(&world),
         3,
-        "one slot was free, the second is not back"
+        "one slot was free, the second is not refilled yet"
     );
     pass(&mut world, 20);
     assert_eq!(opened(&world), 4);
-    // 4 + 2 taken, 1 back; then one each ten seconds and nothing else.
+    // 4 + 2 taken and 1 refilled, then exactly one more every ten seconds.
     pass(&mut world, 50_000);
     assert_eq!(parts(&world), 0);
     assert_eq!(status(&world).in_use, 5);
@@ -74,7 +74,11 @@ fn a_take_that_was_never_told_is_given_back_immediately() {
     pass(&mut world, 2_000);
     assert!(!world.server.pods[&uid("refused")].is_gate_open());
     assert!(world.server.pods[&uid("next")].is_gate_open());
-    assert_eq!(taken_and_used(&world).1, Some(5), "of the second alone");
+    assert_eq!(
+        taken_and_used(&world).1,
+        Some(5),
+        "only the second take counts"
+    );
 }
 
 #[test]
@@ -96,14 +100,14 @@ fn a_new_leader_does_not_allow_a_second_burst() {
         ask(&mut world, rate_pod(&format!("p{number:02}"), "api=1", ""));
     }
     assert_eq!(opened(&world), 10);
-    // No controller leads for a minute; what came back meanwhile is lost.
+    // There is no leader for a minute, and the refill during that time is lost.
     world.tick += 60_000;
     world.crash(0);
     world.drain();
     assert_eq!(opened(&world), 10);
     pass(&mut world, 5_000);
     assert_eq!(opened(&world), 20);
-    // If the new leader starts immediately, hardly anything is lost.
+    // If the new leader starts immediately, almost no refill is lost.
     world.crash(0);
     world.drain();
     pass(&mut world, 5_000);
@@ -118,11 +122,7 @@ fn a_level_that_has_fallen_to_zero_is_written() {
     let written = |world: &World| world.server.limits[&limit("api")].version;
     let version = written(&world);
     pass(&mut world, 4_000);
-    assert_eq!(
-        written(&world),
-        version,
-        "that it falls is no reason to write"
-    );
+    assert_eq!(written(&world), version, "draining alone causes no write");
     pass(&mut world, 3_000);
     assert_eq!(status(&world).level, None);
     let version = written(&world);
@@ -130,7 +130,7 @@ fn a_level_that_has_fallen_to_zero_is_written() {
     assert_eq!(written(&world), version, "once");
 }
 
-/// `kubectl get` can only show what was written.
+/// `kubectl get` can only display what was written.
 #[test]
 fn people_see_slots_come_back_in_a_few_steps() {
     let mut world = world(100, decay(1, 1));
@@ -158,8 +158,8 @@ fn a_lost_answer_neither_loses_nor_doubles_a_take() {
         let mut world = world(10, decay(1, 3600));
         world.server.put_pod(rate_pod("a", "api=3", ""));
         let mut writes = 0;
-        // The write of the take, the patch that opens the gate, and the write that adds the take to the level: the
-        // answer to each of them is lost once.
+        // Lose each response once: for the write of the take, the patch that opens the gate, and
+        // the write that adds the take to the level.
         for _ in 0..400 {
             let before = world.server.log.len();
             world.lose_next = writes == lost;
@@ -191,7 +191,7 @@ fn a_change_of_the_decay_keeps_what_is_used() {
     assert_eq!(parts(&world), 66_500, "the same of 7,000");
     edit(&mut world, Some(decay(1, 3)));
     assert_eq!(parts(&world), 28_500);
-    // Without a decay nothing comes back, and the level does not count.
+    // Without a decay nothing is refilled, and the level is ignored.
     edit(&mut world, None);
     ask(&mut world, pod("b", "api=10"));
     assert!(world.server.pods[&uid("b")].is_gate_open());
@@ -200,7 +200,7 @@ fn a_change_of_the_decay_keeps_what_is_used() {
     assert_eq!(
         parts(&world),
         28_500,
-        "slots held without a decay are free when they are given back"
+        "slots held without a decay are free on release"
     );
     edit(&mut world, Some(decay(2, 3)));
     pass(&mut world, 1_000);

@@ -1,4 +1,5 @@
-//! Programs that take often: each holds some slots and the same part of what comes back, and counts its takes itself.
+//! Tests for allotments: a client that takes frequently holds some slots and the same fraction of
+//! the refill rate, and meters its own takes.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use super::whatever::Told;
 use super::*;
 use crate::testing::claims::{phase, release, renew};
 
-/// A claim of kind `RateLimit` that its program reuses, for this many slots of `api`.
+/// Returns a reusable claim of kind `RateLimit` for `slots` of `api`.
 pub(super) fn part(program: &str, name: &str, slots: u64) -> RequestView {
     let mut view = crate::testing::claim(name, &format!("api={slots}"));
     if let Some(claim) = &mut view.claim {
@@ -42,7 +43,7 @@ fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
     let one = create(&mut world, part("one", "one", 30));
     assert_eq!(reuse(&world, &one).unwrap().comes_back, Some(decay(15, 1)));
     assert_eq!(pace(&world), 35);
-    // What other requests take comes back only by the rest of the decay.
+    // The takes of other requests are refilled only at the remaining rate.
     ask(&mut world, rate_pod("a", "api=70", ""));
     pass(&mut world, 1_000);
     assert_eq!(parts(&world), 35_000);
@@ -91,8 +92,8 @@ fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
     assert_eq!(recalled(&world), 9);
 }
 
-/// Takes all that a program may take now. `used` is what it has taken and what has not come back yet, in parts of
-/// slots, and the tick of that number.
+/// Takes as many slots as the client's allotment allows now. `used` is the client's local level, in
+/// parts, and the tick at which it was measured.
 fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
     let reuse = view.claim.as_ref().unwrap().reuse.as_ref().unwrap();
     let Some(comes_back) = reuse.comes_back else {
@@ -106,7 +107,7 @@ fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
     slots
 }
 
-/// Pods and programs always want more: they take all they may, and programs give back what they are asked for.
+/// Pods and clients take as much as they can, and clients release their allotments when recalled.
 #[test]
 fn all_together_take_no_more_than_one_could() {
     let (mut by_pods, mut by_programs) = (0, 0);
@@ -158,6 +159,6 @@ fn all_together_take_no_more_than_one_could() {
     }
     assert!(
         by_pods > 500 && by_programs > 500,
-        "pods took {by_pods}, programs {by_programs}"
+        "pods took {by_pods}, clients {by_programs}"
     );
 }

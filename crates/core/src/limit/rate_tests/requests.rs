@@ -1,4 +1,5 @@
-//! Pods and claims that take for a rate: recounts, families, refusals, and what is left in the status afterwards.
+//! Tests for pods and claims that take from a rate limit: recounts, families, denials, and the
+//! status they leave behind.
 
 use super::*;
 use crate::testing::claims::{phase, release};
@@ -11,7 +12,7 @@ fn a_recount_does_not_count_running_pods_for_a_rate() {
     assert!(world.server.pods[&uid("a")].is_gate_open());
     let granted = world.server.pods[&uid("a")].granted.clone().unwrap();
     let limits: Vec<String> = granted.leases.iter().map(|it| it.limit.text()).collect();
-    assert_eq!(limits, ["gpu"], "the record is of what it holds");
+    assert_eq!(limits, ["gpu"], "only held slots are recorded");
     for aside in [true, false] {
         for name in ["api", "gpu"] {
             world.server.set_aside(&limit(name), aside);
@@ -19,7 +20,11 @@ fn a_recount_does_not_count_running_pods_for_a_rate() {
         world.settle(2);
     }
     assert!(status(&world).fenced);
-    assert_eq!(taken_and_used(&world), (0, Some(4)), "it keeps the level");
+    assert_eq!(
+        taken_and_used(&world),
+        (0, Some(4)),
+        "the level is preserved"
+    );
     let gpu = world.server.limits[&limit("gpu")].status.read();
     assert_eq!(gpu.unwrap().units(), 1);
 }
@@ -93,7 +98,7 @@ fn workers_have_the_decay_of_their_family_or_none() {
     world.settle(1);
     let pods = world.server.pods.values();
     assert_eq!(pods.filter(|it| it.granted.is_some()).count(), 2);
-    // The limit is idle for long, but is not deleted while some of its slots are used: a new limit would allow
+    // The idle limit is not deleted while slots await refill, because a new limit would allow
     // another burst.
     world.server.delete_pod(&uid("c"));
     world.settle(50);
@@ -109,7 +114,8 @@ fn a_rate_claim_holds_nothing_after_its_take() {
     let granted = world.server.pods[&uid("c")].granted.clone().unwrap();
     assert_eq!(granted.leases[0].amount, Amount::Rate(2));
     assert_eq!(taken_and_used(&world), (0, Some(2)));
-    // The claim is not taken away before its holder can have read it, not even when its lease time has passed.
+    // The claim is not deleted before its holder has had time to read it, even after its lease
+    // duration.
     world.settle(295);
     assert_eq!(phase(&world, &uid("c")), Some(ClaimPhase::Granted));
     world.settle(10);
@@ -124,7 +130,7 @@ fn a_rate_claim_that_is_released_or_vanishes_leaves_no_lease() {
     release(&mut world, &uid("released"));
     world.drain();
     assert_eq!(phase(&world, &uid("released")), None);
-    // Deleted by hand before its controller has seen that it was granted.
+    // The claim is deleted manually before the controller has observed the grant.
     world.server.put_pod(rate_claim("vanishes", "api=3"));
     while !world.server.pods[&uid("vanishes")].is_gate_open() {
         assert!(world.step());
@@ -142,6 +148,7 @@ fn people_are_told_how_fast_slots_come_back() {
     ask(&mut world, rate_pod("waits", "api=3", ""));
     world.settle(3);
     let told = world.told.join("\n");
-    let says = "limit ns/api has no room for 3 more: 10 of 10 used, 2 come back each second";
+    let says =
+        "limit ns/api has insufficient capacity for 3 more: 10 of 10 used, refilling 2 per second";
     assert!(told.contains(says), "{told}");
 }

@@ -1,9 +1,9 @@
-//! Random histories: in no period of time are more slots taken than the limit allows.
+//! Randomized tests that no interval contains more takes than the limit allows.
 
 use super::*;
 use crate::testing::server::Change;
 
-/// Every take of which a request was told: the tick, and the number of slots.
+/// The tick and slot count of every granted take.
 pub(super) struct Told {
     pub(super) read: usize,
     pub(super) takes: Vec<(u64, u64)>,
@@ -31,7 +31,8 @@ impl Told {
         self.read = world.server.log.len();
     }
 
-    /// Checks that in no period of time more is taken than the capacity and what comes back in that period.
+    /// Checks that no interval contains more takes than the capacity plus the refill during that
+    /// interval.
     pub(super) fn judge(&self, capacity: u64, rate: Decay) -> Result<(), String> {
         for (first, (from, _)) in self.takes.iter().enumerate() {
             let mut sum = 0;
@@ -40,7 +41,7 @@ impl Told {
                 let back = u64::from(rate.slots) * (to - from);
                 if sum * rate.period.0 > capacity * rate.period.0 + back {
                     return Err(format!(
-                        "{sum} slots were told from {from} to {to}, {capacity} and {back} parts fit"
+                        "{sum} slots granted from {from} to {to}, but only {capacity} slots and {back} parts fit"
                     ));
                 }
             }
@@ -101,7 +102,7 @@ fn random_faults_never_let_more_be_taken_than_the_rate_allows() {
         told.judge(capacity, rate)
             .unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
         told_in_all += told.takes.len();
-        // In the end, no request waits for a rate, and no take is left in the status as a lease.
+        // Eventually no request is waiting, and no take remains in the status as a lease.
         world.faults = 0;
         for _ in 0..60 {
             let runs = |it: &&RequestView| it.is_gate_open() && it.progress.phase == PodPhase::Live;
@@ -115,10 +116,10 @@ fn random_faults_never_let_more_be_taken_than_the_rate_allows() {
         let waits: Vec<_> = waiting.map(|it| it.name.clone()).collect();
         assert!(
             waits.is_empty(),
-            "seed {seed}: {waits:?} wait\n{}",
+            "seed {seed}: {waits:?} still waiting\n{}",
             world.server.story(20)
         );
         assert_eq!(status(&world).units(), 0, "seed {seed}");
     }
-    assert!(told_in_all > 500, "only {told_in_all} takes were told");
+    assert!(told_in_all > 500, "only {told_in_all} takes were granted");
 }

@@ -1,4 +1,4 @@
-//! What the server and the people saw, in the words of a story.
+//! Formats server changes and events as the lines of a scenario transcript.
 
 use std::fmt::Write as _;
 
@@ -170,7 +170,7 @@ impl Teller {
         format!("changes {}", now.name)
     }
 
-    /// The leases that the request was told it holds.
+    /// Formats the leases in a request's grant record.
     fn leases(&mut self, of: &RequestView) -> String {
         let leases = of.granted.iter().flat_map(|it| it.leases.iter());
         let leases = leases.map(|it| format!("{} {}", it.limit.text(), self.token(it.token)));
