@@ -13,19 +13,10 @@ use crate::controller::transport::PatchOperation;
 /// Maximum number of digits of an attempt that can be raised. A longer attempt stays as it is.
 const ATTEMPT_DIGITS_MAX: usize = 9;
 
-/// The annotations that the controller writes on a pod. They are not true of a copy of that pod.
-const RECORD: [&str; 5] = [
-    names::GRANTED,
-    names::TOKENS,
-    names::LOCK_TOKENS,
-    names::ATTEMPT,
-    names::CONFIRMED_BY,
-];
-
 /// The policy "gate": a pod that asks for slots or locks gets our scheduling gate and our label. If the pod was copied from
 /// an exported one, the record of the old grant is removed, and so is the node on which the old pod ran.
 pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
-    let mut patch = without_record(pod, &RECORD);
+    let mut patch = without_record(pod, &names::CONTROLLER_ANNOTATIONS);
     let finalizers = pod.pointer("/metadata/finalizers");
     if let Some(finalizers) = finalizers.and_then(Value::as_array) {
         let others = finalizers.iter().filter(|it| *it != names::FINALIZER);

@@ -13,7 +13,7 @@ use crate::controller::transport::PatchOperation;
 /// The policy "job-gate": a Job that asks for slots as a whole is suspended and gets our label. If the Job was copied from
 /// an exported one, the record of the old grant is removed.
 pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
-    let mut patch = without_record(job, &[names::GRANTED, names::ATTEMPT]);
+    let mut patch = without_record(job, &names::JOB_CONTROLLER_ANNOTATIONS);
     let read = serde_json::from_value::<JobWire>(job.clone());
     // The API server itself refuses a Job that cannot be parsed.
     if !read.is_ok_and(|wire| wire.left_alone().is_none()) {
@@ -44,12 +44,7 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
         return vec![add("/spec/suspend", false.into())];
     }
     let mut patch = suspended(job);
-    let request = [
-        names::SLOTS,
-        names::LOCKS,
-        names::RATE_LIMITS,
-        names::IF_MISSING,
-    ];
+    let request = names::GRANT_INPUT_ANNOTATIONS;
     let labels = "/metadata/labels";
     let is_edited = |key: &&str| text(old, "annotations", key) != text(job, "annotations", key);
     if old.pointer(labels) != job.pointer(labels) || request.iter().any(is_edited) {
