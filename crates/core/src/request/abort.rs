@@ -128,7 +128,7 @@ impl Request {
                 false => self.written_by_rivals(context),
             },
         });
-        self.read_after = now;
+        self.live_read.schedule(now);
         if let Some(id) = self.place.shape() {
             actions.push(Action::Move(Place::Ineligible(id, Cause::Unsettled)));
         }

@@ -4,10 +4,9 @@
 //! applied. Absence from a watch proves nothing. Only a live read shows that a pod is gone, or that a restored backup
 //! has taken it back to an older version.
 
-use super::end::Gone;
+use super::job::may_leave_pods;
 use super::sending::Sent;
 use super::{Action, Actions, Phase, Request};
-use crate::data::backoff::back_off_unanswered;
 use crate::data::bounds::{BACKOFF_MIN, RECHECK_EVERY, REFUSALS_BEFORE_EVENT};
 use crate::data::{
     Effect, Name, PatchKind, PatchOutcome, RequestAction, RequestView, Tick, Version,
@@ -18,7 +17,7 @@ use crate::queue::Context;
 impl Request {
     /// Takes in a version that was shown. Returns whether it is new.
     pub(crate) fn see(&mut self, view: Box<RequestView>, now: Tick) -> bool {
-        if self.is_unresolved {
+        if self.is_unresolved() {
             let held = std::mem::take(&mut self.held);
             *self = Self {
                 held,
@@ -26,10 +25,7 @@ impl Request {
             };
             return true;
         }
-        if view.version > self.lost_at {
-            self.unwatched = false;
-            self.final_state_seen = false;
-        }
+        self.presence.on_version(view.version);
         let is_newer = view.version > self.view.version;
         if is_newer {
             self.view = view;
@@ -42,9 +38,9 @@ impl Request {
     pub(crate) fn is_doubted_by(&mut self, view: &RequestView, now: Tick) -> bool {
         let older = view.version < self.view.version;
         let other = view.version == self.view.version && *view != *self.view;
-        let doubted = !self.is_unresolved && (older || other);
+        let doubted = !self.is_unresolved() && (older || other);
         if doubted {
-            self.read_after = now;
+            self.live_read.schedule(now);
         }
         doubted
     }
@@ -52,30 +48,21 @@ impl Request {
     /// The list that showed it may be older than what the watch has shown since, so it may be gone already. It counts
     /// as unwatched until the watch shows it or a live read finds it.
     pub(crate) fn doubt_listed(&mut self, now: Tick) {
-        self.unwatched = true;
-        self.read_after = now.after(RECHECK_EVERY);
+        self.presence.mark_unwatched();
+        self.live_read.schedule(now.after(RECHECK_EVERY));
     }
 
     /// The watch no longer shows it. `last` is the last version that the watch has shown.
     pub(crate) fn vanish(&mut self, last: Version, now: Tick) {
-        // If a later version is known from the answer to a patch, the object had only left the watch's selection, and
-        // may have changed since.
-        self.final_state_seen = last >= self.view.version;
-        self.lose(now);
-    }
-
-    /// The watch does not show it any more.
-    fn lose(&mut self, now: Tick) {
-        self.unwatched = true;
-        self.lost_at = self.view.version;
-        self.read_after = now;
+        self.presence.on_deleted_event(last, self.view.version);
+        self.live_read.schedule(now);
     }
 
     /// It was missing when the watch listed again. Returns whether that is new.
     pub(crate) fn miss(&mut self, now: Tick) -> bool {
-        let is_news = self.gone.is_none() && !self.is_unresolved;
+        let is_news = self.presence.on_missing_from_list(self.view.version);
         if is_news {
-            self.lose(now);
+            self.live_read.schedule(now);
         }
         is_news
     }
@@ -89,17 +76,15 @@ impl Request {
 
     /// Asks for a live read, not before its pause is over.
     pub(super) fn want_read(&self, context: &Context, actions: &mut Actions) {
-        if self.reading || self.may_have_left_pods() {
-        } else if self.read_after > context.now.tick {
-            actions.push(Action::WakeAt(self.read_after));
-        } else {
+        if !self.presence.pods_may_remain() && self.live_read.poll_ready(context.now.tick, actions)
+        {
             actions.push(Action::Read);
         }
     }
 
     /// Asks for a live read, for the router.
     pub(crate) fn read_soon(&self, context: &Context, actions: &mut Actions) {
-        if self.may_have_left_pods() {
+        if self.presence.pods_may_remain() {
             actions.push(Action::Read);
         } else {
             self.want_read(context, actions);
@@ -108,10 +93,9 @@ impl Request {
 
     /// Begins a live read, unless one is under way.
     pub(crate) fn begin_read(&mut self) -> Option<Effect> {
-        if self.reading {
+        if !self.live_read.start() {
             return None;
         }
-        self.reading = true;
         self.read_base = self.view.version;
         Some(Effect::ReadRequest {
             uid: self.view.uid.clone(),
@@ -123,37 +107,26 @@ impl Request {
 
     /// The live read was not answered.
     pub(crate) fn read_failed(&mut self, now: Tick) {
-        self.reading = false;
-        self.read_failures = self.read_failures.saturating_add(1);
-        let pause = back_off_unanswered(self.read_failures, self.uid().as_str());
-        self.read_after = now.after(pause);
+        self.live_read.fail(&self.view.uid, now);
     }
 
     /// The live read has proved that it is gone.
     pub(crate) fn is_not_there(&mut self) {
-        self.reading = false;
-        let how = if self.final_state_seen {
-            Gone::Watched
-        } else {
-            Gone::Missed
-        };
-        if !self.leaves_pods(how) {
-            self.gone.get_or_insert(how);
-        }
+        self.live_read.finish();
+        self.presence
+            .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
     }
 
     /// The live read has found it. Returns whether the version is older than the one known when the read began. This
     /// happens only after a backup was restored, and then the older version is the true one.
     pub(crate) fn is_there(&mut self, view: &RequestView, now: Tick) -> bool {
-        self.reading = false;
-        self.read_failures = 0;
-        self.read_after = now.after(RECHECK_EVERY);
+        self.live_read.finish_and_schedule(now.after(RECHECK_EVERY));
         view.version < self.read_base
     }
 
     /// The watch does not show it.
     pub(crate) fn is_unwatched(&self) -> bool {
-        self.unwatched
+        self.presence.is_unwatched()
     }
 
     /// The live read has found it in this version, which was taken in already. `unwatched`: the watch does not show
@@ -178,10 +151,7 @@ impl Request {
         if view.version == self.view.version {
             self.view = view;
         }
-        self.unwatched = unwatched;
-        self.final_state_seen = false;
-        self.seen_alive = true;
-        self.note_job_is_there();
+        self.presence.on_found(unwatched);
         self.settle_refused_revoke(now);
         // A doubtful patch is settled: if it had been applied, the version read would show it.
         let uid = self.view.uid.clone();
@@ -287,7 +257,7 @@ impl Request {
         }
         sending.refused = refused;
         sending.state = Sent::Doubtful;
-        self.read_after = context.now.tick;
+        self.live_read.schedule(context.now.tick);
     }
 
     /// Takes in the version from the answer to a patch. That does not change whether the watch shows the object.

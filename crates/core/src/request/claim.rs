@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::end::Gone;
+use super::live_read::LiveRead;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{
@@ -52,10 +53,8 @@ pub(super) struct ClaimWatch {
     deleting: bool,
     /// Set when the pod in `spec.podRef` has ended, with or without proof. The claim ends with that pod.
     pub(super) pod_end: Option<End>,
-    /// A read of that pod is under way.
-    pub(super) pod_reading: bool,
-    /// No such read before then.
-    pub(super) pod_read_after: Tick,
+    /// The schedule for polling that pod.
+    pub(super) pod_read: LiveRead,
 }
 
 impl Request {
@@ -258,7 +257,7 @@ impl Request {
     /// If a claim has ended or given up, and holds nothing: writes that on it, or deletes it after a while.
     pub(super) fn finish_claim(&mut self, context: &Context, actions: &mut Actions) {
         let (now, times) = (context.now.tick, context.claims);
-        let (Some(claim), None) = (&self.view.claim, self.gone) else {
+        let (Some(claim), None) = (&self.view.claim, self.presence.gone()) else {
             return;
         };
         let idle = matches!(self.phase, Phase::Waiting | Phase::Held);
@@ -307,7 +306,7 @@ impl Request {
         self.claim.deleting = false;
         match outcome {
             PatchOutcome::Applied(_) | PatchOutcome::Gone => {
-                self.gone.get_or_insert(Gone::Watched);
+                self.presence.mark_gone(Gone::Watched);
             }
             PatchOutcome::Refused(_) | PatchOutcome::Busy | PatchOutcome::Unknown => {
                 self.side_patch_after = context.now.tick.after(RECHECK_EVERY);

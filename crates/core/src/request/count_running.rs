@@ -9,7 +9,7 @@
 //! their users may have written it themselves. While it is doubtful whether an uncounted holder still runs, its slots
 //! are kept for it.
 
-use super::grant::{VANISHES_ENDED, lingers};
+use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
 use super::{Action, Actions, Request};
 use crate::data::{Amount, Ask, Attempt, End, GrantedLease, Lease, LimitKey, Mode, Token};
@@ -23,7 +23,10 @@ impl Request {
         let settled = self.settles_at(limit);
         let ended =
             self.end_seen() == End::Confirmed || settled.is_some_and(|at| at <= context.now.tick);
-        if self.is_unresolved || !self.view.is_gate_open() || limit.is_released(self.uid()) || ended
+        if self.is_unresolved()
+            || !self.view.is_gate_open()
+            || limit.is_released(self.uid())
+            || ended
         {
             return None;
         }
@@ -60,7 +63,8 @@ impl Request {
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
         let lease = Lease {
             // Without our finalizer a pod may vanish while it runs.
-            linger: lingers(terms, amount, limit)
+            linger: Linger::for_grant(terms, amount, limit)
+                .encode()
                 .filter(|_| self.is_claim() || self.view.finalizer),
             comes_back: self.view.reuse().and_then(|reuse| reuse.comes_back),
             ..self.new_lease(amount, attempt)
@@ -121,7 +125,7 @@ impl Request {
             if !limit.is_counted() || !active || queued || counted {
                 continue;
             }
-            let is_certain = self.seen_alive || self.has_moved(&key);
+            let is_certain = self.presence.is_confirmed_alive() || self.has_moved(&key);
             is_doubtful |= !is_certain;
             if is_certain || !doubted {
                 let is_doubtful = !is_certain;
@@ -178,7 +182,7 @@ impl Request {
         lease.is_some_and(|lease| {
             lease.attempt == attempt
                 && covers(lease.amount)
-                && (keeps_proof || lease.linger != VANISHES_ENDED)
+                && (keeps_proof || Linger::of(lease) != Linger::VanishesTerminated)
         })
     }
 

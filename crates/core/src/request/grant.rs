@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::abort::Why;
+use super::linger::Linger;
 use super::plan::{Item, Plan};
 use super::sending::{Sending, Sent};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
 use crate::data::{
     Amount, Attempt, ClaimAction, ClaimView, GrantedLease, Lease, LimitKey, Micros, OpenGate,
-    ReleasePolicy, RequestAction, ReusePurpose, Span, Terms, Token, Uid,
+    ReleasePolicy, RequestAction, ReusePurpose, Token, Uid,
 };
 use crate::limit::{Limit, NewLease, Shown};
 use crate::queue::{Context, Place, ShapeId};
@@ -50,7 +51,7 @@ impl Request {
                         actions.push(Action::Look(key.clone()));
                     } else {
                         let lease = Lease {
-                            linger: lingers(terms, amount, limit),
+                            linger: Linger::for_grant(terms, amount, limit).encode(),
                             ..self.new_lease(amount, attempt)
                         };
                         let new = NewLease {
@@ -123,7 +124,7 @@ impl Request {
                 was_told
                     && Some(lease.attempt) == self.view.attempt
                     && shape.demand.get(key) == Some(&lease.amount)
-                    && lease.linger == lingers(terms, lease.amount, limit)
+                    && lease.linger == Linger::for_grant(terms, lease.amount, limit).encode()
             })
         });
         let has_room = |(key, amount): (&LimitKey, &Amount)| {
@@ -307,7 +308,8 @@ impl Request {
                 token,
             });
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
-            let is_flagged = lease.is_some_and(|lease| lease.linger == VANISHES_ENDED);
+            let is_flagged =
+                lease.is_some_and(|lease| Linger::of(lease) == Linger::VanishesTerminated);
             let policy = limit.and_then(Limit::spec).map(|spec| spec.release);
             let is_pod = !self.is_claim() && !self.is_job();
             let asks = policy == Some(ReleasePolicy::Confirmed) && !is_rate && !self.is_job();
@@ -352,32 +354,6 @@ impl Request {
         match self.plan() {
             Some(_) => Place::Granting(id),
             None => Place::Ineligible(id, crate::messages::Cause::Unsettled),
-        }
-    }
-}
-
-/// The `linger` of a pod's lease on a limit that asks for proof. Such a pod gets our finalizer when its gate is
-/// opened, and the finalizer is removed only when the end of the pod was confirmed. So a pod that has vanished had
-/// ended, even if no controller ran at that time.
-pub(super) const VANISHES_ENDED: Option<Span> = Some(Span(0));
-
-/// How long a lease of this limit stays when its holder vanishes without a release. What was taken for a rate is
-/// removed immediately. Only this limit's own lock delay counts, not that of other limits.
-pub(super) fn lingers(terms: Option<Terms>, amount: Amount, limit: &Limit) -> Option<Span> {
-    let spec = limit.spec();
-    match (amount, terms) {
-        (Amount::Rate(_), _) => None,
-        (_, Some(terms)) => {
-            let lock_delay = spec.map_or(Span(0), |spec| spec.lock_delay);
-            let terms = Terms {
-                lock_delay,
-                ..terms
-            };
-            Some(terms.linger())
-        }
-        (_, None) => {
-            let asks_for_proof = spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed);
-            VANISHES_ENDED.filter(|_| asks_for_proof)
         }
     }
 }

@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use super::end::{Gone, judge};
-use super::grant::VANISHES_ENDED;
+use super::linger::Linger;
 use super::{Action, Actions, Ground, Phase, Release, Request};
 use crate::data::bounds::{NODE_CHECK_EVERY, NOTICE_AFTER, RECHECK_EVERY, REFUSED_SETTLE};
 use crate::data::{
@@ -57,7 +57,9 @@ impl Request {
     /// Whether the pod was already gone when this process looked, and our finalizer had kept it until its end was
     /// confirmed.
     fn vanished_ended(&self, lease: &Lease) -> bool {
-        !self.is_claim() && lease.linger == VANISHES_ENDED && self.gone == Some(Gone::Missed)
+        !self.is_claim()
+            && Linger::of(lease) == Linger::VanishesTerminated
+            && self.presence.gone() == Some(Gone::Missed)
     }
 
     /// When its presumed end has lasted for the settling time of this limit. `None`: time frees nothing there, only
@@ -65,7 +67,7 @@ impl Request {
     pub(super) fn settles_at(&self, limit: &Limit) -> Option<Tick> {
         // The time that was left when this process first looked counts, because the value in the status keeps
         // falling.
-        if self.is_unresolved
+        if self.is_unresolved()
             && let Some(at) = limit.settles_at(self.uid())
         {
             return Some(at);
@@ -73,10 +75,10 @@ impl Request {
         let lease = limit.lease(self.uid());
         let written = lease.and_then(|lease| lease.linger);
         // The time in its lease counts only if nothing else is known of the holder.
-        let left = written.filter(|_| self.is_unresolved);
+        let left = written.filter(|_| self.is_unresolved());
         let policy = limit.spec().map(|spec| spec.release);
         let settle = match (&self.view.claim, policy) {
-            (Some(claim), _) if !self.is_unresolved || left.is_some() => {
+            (Some(claim), _) if !self.is_unresolved() || left.is_some() => {
                 self.claim_settle(claim, limit, written)
             }
             (_, Some(ReleasePolicy::Presumed { settle })) => {
@@ -100,14 +102,14 @@ impl Request {
 
     /// Whether a lease that is removed was used: its holder was told of it, or may have been.
     fn has_used(&self, lease: &Lease) -> bool {
-        if self.is_unresolved {
+        if self.is_unresolved() {
             return true;
         }
         if let Some(granted) = &self.view.granted {
             return lease.attempt >= granted.attempt;
         }
         let is_void = self.view.attempt.is_some_and(|it| lease.attempt < it);
-        let never_told = !self.view.is_gate_open() && self.gone == Some(Gone::Watched);
+        let never_told = !self.view.is_gate_open() && self.presence.gone() == Some(Gone::Watched);
         !is_void && !never_told
     }
 
@@ -201,7 +203,7 @@ impl Request {
         for (key, limit, lease) in self.leases(context) {
             match self.when_free(end, limit, lease, now) {
                 Free::Now(ground) => actions.push(self.give_back(key, lease, ground)),
-                Free::At(at) if self.is_unresolved => {
+                Free::At(at) if self.is_unresolved() => {
                     actions.push(Action::WakeAt(at));
                     actions.push(Action::SettleUntil(key.clone(), at));
                 }
@@ -246,7 +248,7 @@ impl Request {
         if !self.held.is_empty() || self.may_get_lease(context) {
             return;
         }
-        if self.gone.is_none() && self.is_claim() {
+        if !self.presence.is_gone() && self.is_claim() {
             self.finish_claim(context, actions);
             return;
         }
@@ -254,7 +256,7 @@ impl Request {
             actions.push(Action::WakeAt(at));
             return;
         }
-        if self.gone.is_none() {
+        if !self.presence.is_gone() {
             // All its slots were freed, on proof or by an operator, so no more proof is needed.
             let end = judge(&self.view, None);
             if self.view.finalizer {
@@ -269,7 +271,7 @@ impl Request {
                 }
                 return;
             }
-            if end == End::Live || self.unwatched {
+            if end == End::Live || self.is_unwatched() {
                 return;
             }
         }

@@ -7,24 +7,20 @@
 //! Tested by stories in `tests/scenarios`, and on a real control plane (`tests/it/scenarios/jobs.rs`).
 
 use super::end::Gone;
+use super::live_read::LiveRead;
 use super::{Action, Actions, Phase, Request};
-use crate::data::backoff::back_off_unanswered;
 use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_PODS_PATIENCE};
-use crate::data::{Amount, Effect, LimitKey, PatchOutcome, PodPhase, ReleasePolicy, Tick};
+use crate::data::{
+    Amount, Effect, LimitKey, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick,
+};
 use crate::messages::{Cause, Notice};
 use crate::queue::Context;
 
 /// What this process has seen of a Job, by its own clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct JobWatch {
-    /// The Job itself is gone. Its pods may still run.
-    is_gone: bool,
-    /// A list of its pods is under way.
-    reading: bool,
-    /// No such list before then.
-    read_after: Tick,
-    /// Lists without an answer in a row.
-    failures: u32,
+    /// The schedule for listing the pods of a deleted Job.
+    pod_list: LiveRead,
     /// An event has said that it is suspended although it has its slots.
     suspension_told: bool,
     /// Since when it has its slots and no pod.
@@ -35,34 +31,21 @@ pub(super) struct JobWatch {
     refusal_told: bool,
 }
 
+/// Returns `true` if pods may outlive this deleted object. A Job that was observed waiting until
+/// its deletion never had pods, and a finished Job has none left.
+pub(super) fn may_leave_pods(view: &RequestView, evidence: Gone) -> bool {
+    let never_started = evidence == Gone::Watched && !view.is_gate_open();
+    view.job.is_some() && !never_started && view.progress.phase != PodPhase::Terminal
+}
+
 impl Request {
-    /// A Job that is gone, whose pods may still run.
-    pub(super) fn may_have_left_pods(&self) -> bool {
-        self.job.is_gone && self.gone.is_none()
-    }
-
-    /// A live read has proved that the object is gone. Returns whether its pods may still run. A Job that was seen
-    /// waiting until its deletion never had pods, and a Job that had ended has none left.
-    pub(super) fn leaves_pods(&mut self, how: Gone) -> bool {
-        let never_began = how == Gone::Watched && !self.view.is_gate_open();
-        let leaves =
-            self.is_job() && !never_began && self.view.progress.phase != PodPhase::Terminal;
-        self.job.is_gone |= leaves;
-        leaves
-    }
-
-    /// A live read has found it: it is not gone.
-    pub(super) fn note_job_is_there(&mut self) {
-        self.job.is_gone = false;
-    }
-
     /// It holds what it has until none of its pods runs, and gets nothing more.
     pub(super) fn wait_for_pods(&mut self, context: &Context, actions: &mut Actions) {
         self.cancel_queued(actions);
         self.stop_waiting(actions);
         self.phase = Phase::Held;
         self.free_if_released(context, actions);
-        if !self.is_unresolved {
+        if !self.is_unresolved() {
             self.adopt_if_uncounted(context, actions);
         }
         self.want_pods(context, actions);
@@ -70,11 +53,8 @@ impl Request {
 
     /// Asks for a list of its pods, not before its pause is over.
     pub(super) fn want_pods(&mut self, context: &Context, actions: &mut Actions) {
-        if self.job.reading {
-        } else if self.job.read_after > context.now.tick {
-            actions.push(Action::WakeAt(self.job.read_after));
-        } else {
-            self.job.reading = true;
+        if self.job.pod_list.poll_ready(context.now.tick, actions) {
+            self.job.pod_list.start();
             actions.push(Action::Outside(Effect::ReadJobPods {
                 job: self.view.uid.clone(),
                 namespace: self.view.namespace.clone(),
@@ -84,19 +64,14 @@ impl Request {
 
     /// Takes in the answer to a list of its pods: whether one of them may still run. `None`: there was no answer.
     pub(crate) fn job_pods_read(&mut self, running: Option<bool>, now: Tick) {
-        self.job.reading = false;
         let Some(running) = running else {
-            self.job.failures = self.job.failures.saturating_add(1);
-            let pause = back_off_unanswered(self.job.failures, self.uid().as_str());
-            self.job.read_after = now.after(pause);
+            self.job.pod_list.fail(&self.view.uid, now);
             return;
         };
-        self.job.failures = 0;
-        self.job.read_after = now.after(JOB_PODS_CHECK_EVERY);
-        self.seen_alive |= running;
-        if self.job.is_gone && !running {
-            self.gone.get_or_insert(Gone::Missed);
-        }
+        self.job
+            .pod_list
+            .finish_and_schedule(now.after(JOB_PODS_CHECK_EVERY));
+        self.presence.on_pods_listed(running);
     }
 
     /// The first limit that wants proof for each pod, which a whole Job cannot give: its conditions also count pods on lost

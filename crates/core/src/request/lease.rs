@@ -189,14 +189,13 @@ impl Request {
     /// Reads the pod in `spec.podRef` from time to time, because the claim ends with that pod.
     fn look_after_its_pod(&mut self, context: &Context, actions: &mut Actions) {
         let pod = self.view.claim.as_ref().and_then(|it| it.pod.clone());
-        let Some((pod, name)) = pod.filter(|_| !self.claim.pod_reading) else {
+        let Some((pod, name)) = pod else {
             return;
         };
-        if self.claim.pod_read_after > context.now.tick {
-            actions.push(Action::WakeAt(self.claim.pod_read_after));
+        if !self.claim.pod_read.poll_ready(context.now.tick, actions) {
             return;
         }
-        self.claim.pod_reading = true;
+        self.claim.pod_read.start();
         actions.push(Action::Outside(Effect::ReadHolderPod {
             uid: self.view.uid.clone(),
             namespace: self.view.namespace.clone(),
@@ -207,8 +206,9 @@ impl Request {
 
     /// Takes in what a live read has found of the pod in `spec.podRef`.
     pub(crate) fn holder_pod_read(&mut self, found: &Found<End>, now: Tick) {
-        self.claim.pod_reading = false;
-        self.claim.pod_read_after = now.after(CLAIM_POD_CHECK_EVERY);
+        self.claim
+            .pod_read
+            .finish_and_schedule(now.after(CLAIM_POD_CHECK_EVERY));
         self.claim.pod_end = match found {
             Found::Present(End::Live) | Found::Unknown => self.claim.pod_end,
             Found::Present(end) => Some(*end),

@@ -42,7 +42,10 @@ mod holder;
 mod job;
 mod latest;
 mod lease;
+mod linger;
+mod live_read;
 mod plan;
+mod presence;
 mod resolve;
 mod sending;
 mod step;
@@ -57,7 +60,9 @@ pub(crate) use values::{Action, Actions, Ground, Release};
 use abort::Abort;
 use claim::ClaimWatch;
 use job::JobWatch;
+use live_read::LiveRead;
 use plan::Plan;
+use presence::Presence;
 use resolve::Source;
 use sending::Sending;
 
@@ -70,8 +75,8 @@ pub(crate) struct Request {
     first_version: Version,
     /// About how many kilobytes it takes.
     weight: usize,
-    /// Only its leases are known, and `view` is made from them.
-    is_unresolved: bool,
+    /// Whether the object exists. While it is unresolved, `view` is synthesized from a lease.
+    presence: Presence,
     /// How far its grant has come.
     phase: Phase,
     /// Its place in the queues.
@@ -84,25 +89,10 @@ pub(crate) struct Request {
     held: BTreeSet<LimitKey>,
     /// Limits that it names.
     named: BTreeSet<LimitKey>,
-    /// A live read of it is under way.
-    reading: bool,
+    /// The schedule for live reads of the object.
+    live_read: LiveRead,
     /// The version known when the last live read began.
     read_base: Version,
-    /// No live read before then.
-    read_after: Tick,
-    /// Live reads without an answer in a row.
-    read_failures: u32,
-    /// A live read has shown it running, and since then none of its leases has vanished or become smaller.
-    seen_alive: bool,
-    /// The watch no longer shows it.
-    unwatched: bool,
-    /// Version at which the watch lost it. Only a later version shows that the watch has it again, because the answer
-    /// to a list may arrive late.
-    lost_at: Version,
-    /// The watch showed its deletion: the last version seen is its final state.
-    final_state_seen: bool,
-    /// It is proven to be gone.
-    gone: Option<Gone>,
     /// Since when its end is presumed.
     presumed_since: Option<Tick>,
     /// Its node is proven to be out of service.
@@ -154,22 +144,15 @@ impl Request {
             first_version: view.version,
             weight: view.weight(),
             view,
-            is_unresolved: false,
+            presence: Presence::watched(),
             phase: Phase::Waiting,
             place: Place::NotWaiting,
             resolved_from: None,
             worker_labels: Vec::new(),
             held: BTreeSet::new(),
             named: BTreeSet::new(),
-            reading: false,
+            live_read: LiveRead::default(),
             read_base: Version(0),
-            read_after: Tick(0),
-            read_failures: 0,
-            seen_alive: false,
-            unwatched: false,
-            lost_at: Version(0),
-            final_state_seen: false,
-            gone: None,
             presumed_since: None,
             node_out: false,
             retry_after: None,
@@ -221,8 +204,7 @@ impl Request {
             job: (lease.kind == HolderKind::Job).then(JobView::default),
         };
         Self {
-            is_unresolved: true,
-            unwatched: true,
+            presence: Presence::unresolved(),
             ..Self::new(Box::new(view), now)
         }
     }
@@ -233,7 +215,7 @@ impl Request {
         let old = std::mem::replace(self, Self::new(view, now));
         self.held = old.held;
         self.named = old.named;
-        self.reading = old.reading;
+        self.live_read = old.live_read.without_schedule();
         self.side_patch = old.side_patch;
     }
 
@@ -266,12 +248,12 @@ impl Request {
 
     /// Only its leases are known.
     pub(crate) fn is_unresolved(&self) -> bool {
-        self.is_unresolved
+        self.presence.is_unresolved()
     }
 
     /// It waits, as far as is known.
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.view.is_gate_open() && self.gone.is_none() && !self.may_have_left_pods()
+        !self.view.is_gate_open() && self.presence.may_exist()
     }
 
     /// Whether a follower may forget it. A pod with our finalizer and a claim that has ended are kept: the leader has
@@ -279,7 +261,7 @@ impl Request {
     pub(crate) fn is_over(&self) -> bool {
         let ended = self.end_seen() == End::Confirmed;
         let kept = self.view.finalizer || self.is_claim();
-        (self.unwatched || ended && !kept) && self.held.is_empty()
+        (self.is_unwatched() || ended && !kept) && self.held.is_empty()
     }
 
     pub(crate) fn place(&self) -> &Place {
@@ -320,9 +302,9 @@ impl Request {
     /// A status shows less of it than before. No lease is written for it again before a live read has shown what it
     /// holds.
     pub(crate) fn look_anew(&mut self, now: Tick) {
-        if !self.is_unresolved {
-            self.seen_alive = false;
-            self.read_after = now;
+        if !self.is_unresolved() {
+            self.presence.invalidate_alive();
+            self.live_read.schedule(now);
         }
     }
 
@@ -343,7 +325,7 @@ impl Request {
 
     /// Whether it has ended, as far as is known.
     pub(crate) fn end_seen(&self) -> End {
-        judge(&self.view, self.gone)
+        judge(&self.view, self.presence.gone())
     }
 
     /// The cause that its last event named.

@@ -83,13 +83,13 @@ impl Request {
 
     fn find(&mut self, context: &Context) -> Situation {
         let end = self.end_seen();
-        if self.may_have_left_pods() {
+        if self.presence.pods_may_remain() {
             return Situation::PodsLeft;
         }
-        if self.is_unresolved && self.gone.is_none() {
+        if self.is_unresolved() && !self.presence.is_gone() {
             return Situation::LeaseAlone;
         }
-        if self.gone.is_some() || end == End::Confirmed {
+        if self.presence.is_gone() || end == End::Confirmed {
             return Situation::Ended(end);
         }
         if self.view.is_gate_open() {
@@ -173,8 +173,8 @@ impl Request {
 
     /// A request that the watch does not show is labelled again, and read from time to time.
     fn look_if_unwatched(&mut self, context: &Context, actions: &mut Actions) {
-        let is_there = self.gone.is_none() && !self.may_have_left_pods();
-        if self.unwatched && !self.is_unresolved && is_there && !self.is_being_deleted() {
+        let is_there = self.presence.may_exist();
+        if self.is_unwatched() && !self.is_unresolved() && is_there && !self.is_being_deleted() {
             self.want_read(context, actions);
             self.relabel(context, actions);
         }
