@@ -1,10 +1,10 @@
 apiVersion: v2
 name: sluice
-description: Concurrency limits and locks for Kubernetes pods, held by scheduling gates
+description: Concurrency limits and locks for Kubernetes pods, enforced with scheduling gates
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-# 1.33 is the oldest server whose CEL libraries the policies and CRDs use. "-0" admits vendors' suffixes.
+# 1.33 is the oldest version with the CEL libraries that the policies and CRDs use. "-0" allows vendor suffixes.
 kubeVersion: ">=1.33.0-0"
 keywords: [concurrency, semaphore, lock, mutex, scheduling, operator]
 home: https://github.com/sluice-dev/sluice
@@ -20,12 +20,12 @@ annotations:
       version: v1alpha1
       name: concurrencylimits.sluice.dev
       displayName: ConcurrencyLimit
-      description: A number of slots that pods share
+      description: A pool of slots shared by pods
     - kind: Lock
       version: v1alpha1
       name: locks.sluice.dev
       displayName: Lock
-      description: A lock that pods hold alone or share
+      description: A lock that pods hold in exclusive or shared mode
   artifacthub.io/crdsExamples: |
     - apiVersion: sluice.dev/v1alpha1
       kind: ConcurrencyLimit

@@ -1,5 +1,5 @@
-# Each alert fires when it should, and stays silent when it should not: promtool test rules tests/alerts/alerts_test.yaml
-# tests/it/chart/alerts.rs runs this, and checks that a real controller exports these series.
+# Checks that each alert fires when it should, and only then: promtool test rules tests/alerts/alerts_test.yaml
+# tests/it/metrics.rs runs this, and checks that a real controller exports these series.
 rule_files: [../../charts/sluice/files/alerts.yaml]
 evaluation_interval: 1m
 tests:
@@ -29,7 +29,7 @@ tests:
   - {eval_time: 1h, alertname: SluiceRequestsBeyondBound, exp_alerts: []}
   - {eval_time: 1h, alertname: SluiceWaitsForADay, exp_alerts: []}
   - {eval_time: 1h, alertname: SluicePausedForADay, exp_alerts: []}
-- name: a change of leader is no alert, and no leader is one
+- name: a leader change does not fire, but a missing leader does
   interval: 1m
   input_series:
   - {series: 'sluice_leader{pod="a"}', values: '1x10 0x60'}
@@ -41,7 +41,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical}
       exp_annotations:
-        summary: "No Sluice controller leads. Nothing is granted."
+        summary: "No Sluice leader is elected. No slots are being granted."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicenoleader
 - name: pods that name a limit that does not exist
   interval: 1m
@@ -54,9 +54,9 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: data, reason: LimitNotFound}
       exp_annotations:
-        summary: "Pods or programs in data cannot start until a user or an operator acts: LimitNotFound (4)."
+        summary: "Pods or clients in data are blocked and need user or operator action: LimitNotFound (4)."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepodscannotstart
-- name: no controller leads, so nothing says any more that pods cannot start
+- name: the blocked pods alert keeps firing after the leader is lost
   interval: 1m
   input_series:
   - {series: 'sluice_leader{pod="a"}', values: '1x30 0x60'}
@@ -67,17 +67,17 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: data, reason: LimitNotFound}
       exp_annotations:
-        summary: "Pods or programs in data cannot start until a user or an operator acts: LimitNotFound (4)."
+        summary: "Pods or clients in data are blocked and need user or operator action: LimitNotFound (4)."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepodscannotstart
   - eval_time: 38m
     alertname: SluiceNoLeader
     exp_alerts:
     - exp_labels: {severity: critical}
       exp_annotations:
-        summary: "No Sluice controller leads. Nothing is granted."
+        summary: "No Sluice leader is elected. No slots are being granted."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicenoleader
   - {eval_time: 60m, alertname: SluicePodsCannotStart, exp_alerts: []}
-- name: a frozen limit, while the leader changes
+- name: a quarantined limit during a leader change
   interval: 1m
   input_series:
   - {series: 'sluice_quarantined{pod="a",kind="limit",namespace="render",name="nuke"}', values: '1x3'}
@@ -88,9 +88,9 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, kind: limit, namespace: render, name: nuke}
       exp_annotations:
-        summary: "limit render/nuke is in quarantine and grants nothing."
+        summary: "limit render/nuke is quarantined and is not granting requests."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicequarantined
-- name: a program has waited for 25 hours
+- name: a client has waited for 25 hours
   interval: 1m
   input_series:
   - {series: 'sluice_oldest_request_timestamp_seconds{kind="limit",namespace="licences",name="matlab"}', values: '0x1600'}
@@ -101,9 +101,9 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info, kind: limit, namespace: licences, name: matlab}
       exp_annotations:
-        summary: "A pod or program has waited for limit licences/matlab for 1d 1h 0m 0s."
+        summary: "A pod or client has been waiting for limit licences/matlab for 1d 1h 0m 0s."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicewaitsforaday
-- name: the rest of them, each firing
+- name: the remaining alerts fire
   interval: 1m
   input_series:
   - {series: 'sluice_waiting_requests{reason="LimitPaused"}', values: '6x1600'}
@@ -118,35 +118,35 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info}
       exp_annotations:
-        summary: "6 pods or programs wait for limits that are paused, and have done so for a day."
+        summary: "6 pods or clients have been waiting for paused limits for a day."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepausedforaday
   - eval_time: 20m
     alertname: SluiceUnguarded
     exp_alerts:
     - exp_labels: {severity: warning}
       exp_annotations:
-        summary: "An admission policy of Sluice is missing. Pods may run without their slots."
+        summary: "A Sluice admission policy is missing. Pods may run without their slots."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluiceunguarded
   - eval_time: 20m
     alertname: SluicePresumedReleases
     exp_alerts:
     - exp_labels: {severity: warning}
       exp_annotations:
-        summary: "Slots were released although the end of a pod could not be confirmed. Check the nodes, unless no controller ran for a while."
+        summary: "Slots were released without confirmation that the pod terminated. Check the nodes, unless the controller was recently down."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepresumedreleases
   - eval_time: 40m
     alertname: SluiceWritesRefused
     exp_alerts:
     - exp_labels: {severity: warning, kind: status}
       exp_annotations:
-        summary: "The API server refuses 10% of Sluice's writes (status), or does not answer them."
+        summary: "10% of Sluice's API writes (status) are rejected or get no response."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicewritesrefused
   - eval_time: 15m
     alertname: SluiceRequestsBeyondBound
     exp_alerts:
     - exp_labels: {severity: warning}
       exp_annotations:
-        summary: "More pods wait than the controller can track."
+        summary: "More pods are waiting than the controller can track."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicerequestsbeyondbound
 - name: pods wait for a full limit, and also name an idle one
   interval: 1m
@@ -172,7 +172,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, by: injector.example.com}
       exp_annotations:
-        summary: "The admission policy or webhook injector.example.com refuses what Sluice writes. Pods cannot start because of it."
+        summary: "The admission policy or webhook injector.example.com is denying Sluice's writes, which prevents pods from starting."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicerefusedbypolicy
 - name: a reporter has stopped
   interval: 1m
@@ -185,5 +185,5 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, namespace: licences, name: matlab}
       exp_annotations:
-        summary: "The uses of licences/matlab outside Sluice were last reported 20m 0s ago. The old number still counts."
+        summary: "External usage of licences/matlab was last reported 20m 0s ago. The stale value still counts against the limit."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicereportold

@@ -1,12 +1,12 @@
 {{/*
-The grammar of the request annotations in CEL, for pods and for the pod templates of workloads. It says the same as
-the parser in crates/api/src/request.rs; tests/cases/annotations.yaml is run against both.
+The grammar of the request annotations in CEL, for pods and workload pod templates. It must match the parser in
+crates/api/src/request.rs; tests/cases/annotations.yaml is run against both.
 
-A policy that includes it defines two variables first:
-  annotations  the annotations to judge
-  before       what they were; an annotation that did not change is not judged, so that an object that was there
-               before the policy can still be scaled, adopted and deleted
-Only libraries of Kubernetes 1.34 and older are used.
+A policy that includes it must define two variables first:
+  annotations  the annotations to validate
+  before       their previous values. Unchanged annotations are not validated, so that an object that predates the
+               policy can still be scaled, adopted and deleted
+Only CEL libraries available in Kubernetes 1.34 are used.
 */}}
 
 {{- define "sluice.grammar.key" -}}
@@ -28,7 +28,7 @@ Only libraries of Kubernetes 1.34 and older are used.
 {{- end -}}
 
 {{- define "sluice.grammar.variables" -}}
-# Annotations of ours that are new or changed.
+# New or changed sluice.dev annotations.
 - name: fresh
   expression: >-
     variables.annotations.filter(k, k.startsWith('sluice.dev/')
@@ -53,7 +53,7 @@ Only libraries of Kubernetes 1.34 and older are used.
 - name: badRates
   expression: >-
     {{ include "sluice.grammar.invalidLimits" "variables.rates" }}
-# One limit is named in one of the two; either may be the one that changed.
+# A limit cannot be in both slots and rate-limits. Both are read, because either may be the one that changed.
 - name: slotNames
   expression: >-
     'sluice.dev/slots' in variables.annotations && size(variables.annotations['sluice.dev/slots']) <= 4096
@@ -68,7 +68,7 @@ Only libraries of Kubernetes 1.34 and older are used.
     variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/rate-limits'])
     && variables.slotNames.size() <= 64 && variables.rateEntries.size() <= 64
     ? variables.rateEntries.filter(e, e != '' && e.split('=')[0] in variables.slotNames) : []
-# A mode is the last segment of an entry and never the last one of a key.
+# A mode can be the last segment of an entry, but never the last segment of a key.
 - name: badLocks
   expression: >-
     variables.locks.filter(e, !(
@@ -79,23 +79,23 @@ Only libraries of Kubernetes 1.34 and older are used.
          - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
 {{- end -}}
 
-{{/* One segment of a key: the name of a worker, and the whole of a worker's part of a key. */}}
+{{/* Regular expression for one key segment, such as a worker name. */}}
 {{- define "sluice.grammar.segment" -}}
 [a-z0-9]+([-.][a-z0-9]+)*
 {{- end -}}
 
 {{/*
-An expression for the first of the given bad entries, quoted and cut. An invisible character in it would look as if all were
-right. Argument: name of the variable.
+CEL: a string, quoted and truncated for use in a message. Flags invisible characters, which would make an invalid value
+look valid. Argument: a CEL expression for the string.
 */}}
 {{- define "sluice.grammar.quoted" -}}
-strings.quote({{ . }}.size() > 64 ? {{ . }}.substring(0, 64) + '...' : {{ . }}) + ({{ . }}.find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+strings.quote({{ . }}.size() > 64 ? {{ . }}.substring(0, 64) + '...' : {{ . }}) + ({{ . }}.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
 {{- end -}}
 
 {{/*
-How many bytes a pod's annotations have together. The API server takes 262144. Half of that is for the controller, which
-writes at most 110000: the record of 192 leases with their longest names, and the tokens. On a pod without that room no
-attempt could be raised and no grant be told. Argument: name of the variable.
+CEL: the total size of a pod's annotations in bytes. The API server allows 262144. Half of that is reserved for the
+controller, which writes at most 110000: the grant record for 192 leases with maximum-length names, plus the tokens.
+Without that space it could neither raise the attempt nor record a grant. Argument: the variable name.
 */}}
 {{- define "sluice.grammar.bytes" -}}
 {{ . }}.map(k, size(bytes(k)) + size(bytes({{ . }}[k]))).sum()
@@ -104,13 +104,13 @@ attempt could be raised and no grant be told. Argument: name of the variable.
 131072
 {{- end -}}
 {{- define "sluice.grammar.tooManyBytes" -}}
-the annotations of this pod have more than {{ include "sluice.grammar.bytesMax" . }} bytes together, which leaves no room for what the
-controller of Sluice writes there; make them smaller, or keep large data in a ConfigMap
+the annotations of this pod exceed {{ include "sluice.grammar.bytesMax" . }} bytes in total, which leaves too little space for
+the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
 {{- end -}}
 
 {{- define "sluice.grammar.validations" -}}
 - expression: variables.tooLong.size() == 0
-  messageExpression: "'annotation ' + variables.tooLong[0] + ': has more than 4096 bytes; at most 4096 are read'"
+  messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
 - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
   messageExpression: >-
     'annotation sluice.dev/'
@@ -121,25 +121,25 @@ controller of Sluice writes there; make them smaller, or keep large data in a Co
 - expression: variables.badSlots.size() == 0
   messageExpression: >-
     'annotation sluice.dev/slots: entry ' + {{ include "sluice.grammar.quoted" "variables.badSlots[0]" }}
-    + ' is not of the form [namespace/]limit[=slots], as in gpu, db=2 or licences/matlab: a-z and 0-9 with single'
-    + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-    + ' at most 253 characters'
+    + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
+    + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+    + ' and names are limited to 253 characters'
 - expression: variables.badRates.size() == 0
   messageExpression: >-
     'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.badRates[0]" }}
-    + ' is not of the form [namespace/]limit[=slots], as in api=3 or billing/api: a-z and 0-9 with single'
-    + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-    + ' at most 253 characters'
+    + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
+    + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+    + ' and names are limited to 253 characters'
 - expression: variables.bothWays.size() == 0
   messageExpression: >-
     'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.bothWays[0]" }}
-    + ': the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate'
+    + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
 - expression: variables.badLocks.size() == 0
   messageExpression: >-
     'annotation sluice.dev/locks: entry ' + {{ include "sluice.grammar.quoted" "variables.badLocks[0]" }}
-    + ' is not of the form [namespace/]lock[:shared|:exclusive], as in deploy or infra/schema:shared: a-z and 0-9 with'
-    + ' single "-" or "." between them, ":" between segments, no number, no entry empty, the lock itself not called'
-    + ' shared or exclusive'
+    + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
+    + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
+    + ' exclusive, and entries must not be empty'
 - expression: >-
     !('sluice.dev/timeout' in variables.judged)
     || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -148,7 +148,7 @@ controller of Sluice writes there; make them smaller, or keep large data in a Co
   messageExpression: >-
     'annotation sluice.dev/timeout: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/timeout']" }}
-    + ' is not a duration of up to four numbers with units h, m, s or ms, as in 1h30m, longer than 0s and at most 8760h'
+    + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
 - expression: >-
     !('sluice.dev/on-timeout' in variables.judged)
     || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
@@ -169,7 +169,7 @@ controller of Sluice writes there; make them smaller, or keep large data in a Co
   messageExpression: >-
     'annotation sluice.dev/only-latest: '
     + {{ include "sluice.grammar.quoted" "variables.annotations['sluice.dev/only-latest']" }}
-    + ' is not a name such as deploy-shop: a-z and 0-9 with single "-" or "." between them, at most 63 characters'
+    + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
 - expression: >-
     !('sluice.dev/priority' in variables.judged)
     || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')

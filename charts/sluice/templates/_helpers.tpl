@@ -1,11 +1,11 @@
-{{/* Names, labels and decisions that several templates share. */}}
+{{/* Names, labels and conditions shared by several templates. */}}
 
 {{- define "sluice.name" -}}
 {{- default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* Name of the release's objects; short enough for every suffix below. The name of a subchart is its alias, which may contain
-characters that object names cannot. */}}
+{{/* Base name of the release's objects, short enough for every suffix below. A subchart's name is its alias, which may
+contain characters that are invalid in object names. */}}
 {{- define "sluice.fullname" -}}
 {{- $name := include "sluice.name" . | lower | replace "_" "-" -}}
 {{- if .Values.fullnameOverride -}}
@@ -33,7 +33,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
-{{/* The labels of an object: the chart's own, and those of commonLabels with other keys. */}}
+{{/* The labels of an object: the chart's labels, plus the commonLabels that do not conflict with them. */}}
 {{- define "sluice.labels" -}}
 {{- $own := include "sluice.ownLabels" . -}}
 {{- $own }}
@@ -48,11 +48,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.serviceAccount.create -}}
 {{- default (include "sluice.fullname" .) .Values.serviceAccount.name -}}
 {{- else -}}
-{{- required "serviceAccount.name is needed when serviceAccount.create is false: the guards know the controller by it" .Values.serviceAccount.name -}}
+{{- required "serviceAccount.name is needed when serviceAccount.create is false: the admission policies use it to identify the controller" .Values.serviceAccount.name -}}
 {{- end -}}
 {{- end -}}
 
-{{/* The account of the pre-delete hook. */}}
+{{/* The ServiceAccount of the pre-delete hook. */}}
 {{- define "sluice.cleanupName" -}}
 {{- include "sluice.fullname" . -}}-cleanup
 {{- end -}}
@@ -65,27 +65,27 @@ system:serviceaccount:{{ .Release.Namespace }}:{{ include "sluice.serviceAccount
 system:serviceaccount:{{ .Release.Namespace }}:{{ include "sluice.cleanupName" . }}
 {{- end -}}
 
-{{/* CEL: the policies let this user do what is otherwise the controller's. The verb is asked for in the whole cluster: a role
-with all verbs in one namespace, as teams often have, must not reach the limits of others. */}}
+{{/* CEL: the user may make changes that are otherwise reserved for the controller. The verb is checked cluster-wide,
+because teams often have a wildcard role in their namespace, which must not affect other teams' limits. */}}
 {{- define "sluice.bypasses" -}}
 (request.userInfo.username == {{ include "sluice.cleanupUser" . | squote }}
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
 {{- end -}}
 
-{{/* Who keeps the cluster tidy and must get past every guard of an object's life: as CEL strings. Without credentials of
-their own (--use-service-account-credentials) these controllers share one user. */}}
+{{/* The garbage collector and the namespace controller, as CEL strings. They must be exempt from every guard on an
+object's lifecycle. Without --use-service-account-credentials they share one user. */}}
 {{- define "sluice.collectors" -}}
 'system:serviceaccount:kube-system:generic-garbage-collector',
 'system:serviceaccount:kube-system:namespace-controller', 'system:kube-controller-manager'
 {{- end -}}
 
-{{/* The image. A registry is required: without one, container runtimes would ask a public registry for "sluice", which is
-an image of someone else. */}}
+{{/* The image reference. A registry is required: otherwise container runtimes would pull an unrelated image called
+"sluice" from a public registry. */}}
 {{- define "sluice.image" -}}
 {{- $registry := default .Values.image.registry (.Values.global).imageRegistry -}}
 {{- $name := .Values.image.repository -}}
 {{- if not (include "sluice.namesRegistry" .) -}}
-{{- $registry = required "image.registry is not set: name the registry that has Sluice's image, for example --set image.registry=registry.example.com/team" $registry -}}
+{{- $registry = required "image.registry is not set: specify the registry that hosts the Sluice image, for example --set image.registry=registry.example.com/team" $registry -}}
 {{- $name = printf "%s/%s" (trimSuffix "/" $registry) $name -}}
 {{- end -}}
 {{- if .Values.image.digest -}}
@@ -95,8 +95,8 @@ an image of someone else. */}}
 {{- end -}}
 {{- end -}}
 
-{{/* Deprecated: image.repository names the registry too, and image.registry names none or the same. (With another one it is
-a mirror that has images under their full names.) */}}
+{{/* Detects the deprecated form in which image.repository includes the registry, and image.registry is empty or the
+same. (A different image.registry is a mirror that stores images under their full names.) */}}
 {{- define "sluice.namesRegistry" -}}
 {{- $host := .Values.image.repository | splitList "/" | first -}}
 {{- $registry := default .Values.image.registry (.Values.global).imageRegistry | default "" | splitList "/" | first -}}
@@ -105,8 +105,8 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* Secrets to pull the image with, as a field of a pod's spec: those of the chart and the global ones, which are names or
-objects with a name. */}}
+{{/* The imagePullSecrets field of a pod spec, merged from the chart's and the global values. A global entry is a name
+or an object with a name. */}}
 {{- define "sluice.imagePullSecrets" -}}
 {{- $secrets := list -}}
 {{- range concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) -}}
@@ -117,8 +117,8 @@ imagePullSecrets: {{- toYaml (uniq .) | nindent 0 }}
 {{- end -}}
 {{- end -}}
 
-{{/* What puts gate and label on pods: "v1" or "v1beta1" (mutating policies of that version), "webhook", or nothing.
-Without a cluster to ask (`helm template`) the version decides that is rendered for. */}}
+{{/* The mechanism that adds the gate and label to pods: "v1" or "v1beta1" (mutating policies of that version),
+"webhook", or empty. Without a cluster to query (`helm template`), the target Kubernetes version decides. */}}
 {{- define "sluice.mutates" -}}
 {{- $chosen := .Values.admission.policy -}}
 {{- $served := .Capabilities.APIVersions -}}
@@ -161,7 +161,8 @@ every Google account. Some tools pass the version without its suffix, so GKE is 
 {{- end -}}
 {{- end -}}
 
-{{/* The admission policies without which pods may run without slots, or records be edited; none if nobody may look. */}}
+{{/* The admission policies that prevent pods from running without slots and users from editing grant records. Empty if
+the controller does not have permission to list policies. */}}
 {{- define "sluice.policies" -}}
 {{- if .Values.rbac.clusterScopedReads -}}
 {{- $names := list "request" "template" "guard" "binding" "status" "claim" "claim-guard" "cage" "limit-cage" "claim-cage" "job-request" "job-guard" "job-cage" -}}
@@ -175,8 +176,8 @@ every Google account. Some tools pass the version without its suffix, so GKE is 
 {{- end -}}
 {{- end -}}
 
-{{/* The namespaces that the webhook looks at: all or the ones served, without the excluded ones. Selected by the name, which the
-API server writes; never by a label that tenants can write. */}}
+{{/* The webhook's namespaceSelector: the served namespaces minus the excluded ones. It matches on the name label, which
+the API server sets, and never on a label that tenants can write. */}}
 {{- define "sluice.policyNamespaces" -}}
 {{- $expressions := list -}}
 {{- with include "sluice.strings" .Values.controller.namespaces | fromJsonArray -}}
@@ -193,8 +194,9 @@ namespaceSelector: {}
 {{- end -}}
 {{- end -}}
 
-{{/* CEL: the same choice for policies. The server reads the selectors of every policy anew for each write in the cluster, of
-whatever kind, and conditions only for the kinds of the policy. So policies have no namespaceSelector. */}}
+{{/* CEL: the same namespace filter for policies. Policies have no namespaceSelector, because the API server parses
+every policy's selectors on every write of any kind, but evaluates conditions only for the kinds that the policy
+matches. */}}
 {{- define "sluice.serves" -}}
 {{- $conditions := list -}}
 {{- with include "sluice.strings" .Values.controller.namespaces | fromJsonArray -}}
@@ -206,16 +208,16 @@ whatever kind, and conditions only for the kinds of the policy. So policies have
 {{- $conditions | join " && " | default "true" -}}
 {{- end -}}
 
-{{/* Only objects that have our label before or after the change. It is worth its price for policies that would otherwise look at
-each write to a pod. */}}
+{{/* Selects objects that have the sluice.dev/managed label before or after the change. The selector is worth its cost
+for policies that would otherwise evaluate every pod write. */}}
 {{- define "sluice.labelled" -}}
 objectSelector:
   matchExpressions:
   - {key: sluice.dev/managed, operator: Exists}
 {{- end -}}
 
-{{/* CEL: this map has a key of ours, or this list an entry. In the form that the server evaluates fastest, because most policies
-look at objects that have none. */}}
+{{/* CEL: a map has a sluice.dev key, or a list has a sluice.dev entry. This form is the fastest to evaluate, which
+matters because most objects have none. */}}
 {{- define "sluice.hasOurs" -}}
 has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice.dev/'))
 {{- end -}}
@@ -225,15 +227,15 @@ has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice.dev/'))
   expression: "{{ include "sluice.serves" . }}"
 {{- end -}}
 
-{{/* For the container of the controller and of the hook: restricted PodSecurity. */}}
+{{/* Security context of the controller and hook containers. Meets the restricted Pod Security Standard. */}}
 {{- define "sluice.containerSecurityContext" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end -}}
 
-{{/* What the controller logs, as src/cli/controller/log.rs reads it: each entry makes sense, and one is about this program.
-The schema of the values would answer a typing error with these patterns. */}}
+{{/* Validates logLevel the way src/cli/controller/log.rs parses it: every entry must be valid, and at least one must
+apply to the controller. This is not in the values schema, whose error for a typo would print these patterns. */}}
 {{- define "sluice.logLevel" -}}
 {{- $value := include "sluice.string" .Values.logLevel -}}
 {{- $level := `(?i:off|error|warn|info|debug|trace|[0-5])` -}}
@@ -242,7 +244,7 @@ The schema of the values would answer a typing error with these patterns. */}}
 {{- $all := regexMatch (printf `^ *%s(, *%s)*$` $entry $entry) $value -}}
 {{- $some := regexMatch (printf `(^|,) *(%s *(,|$)|%s|[-:a-zA-Z0-9_]*\[)` $level $ours) $value -}}
 {{- if not (and $all $some) -}}
-{{- fail (printf "logLevel: %q means nothing to the controller; write off, error, warn, info, debug or trace, or levels by module as in info,sluice=debug" $value) -}}
+{{- fail (printf "logLevel: invalid value %q: expected off, error, warn, info, debug or trace, or per-module levels such as info,sluice=debug" $value) -}}
 {{- end -}}
 {{- $value -}}
 {{- end -}}

@@ -1,10 +1,10 @@
 {{/*
-Whole Jobs in CEL. The argument of each is the object to judge: "object" or "oldObject".
-src/controller/translate/job.rs says the same; tests/cases/jobs.yaml is run against both.
+CEL predicates for Jobs that request slots as a whole. The argument is the object to test: "object" or "oldObject". They
+must match src/controller/translate/job.rs; tests/cases/jobs.yaml is run against both.
 */}}
 
-{{/* The Job asks for slots as a whole. It does not where its pod template asks too, where Kueue starts it, or where it has a
-controller that is no CronJob. */}}
+{{/* The Job requests slots as a whole. False if its pod template also has a request, if Kueue manages it, or if it has
+a controller other than a CronJob. */}}
 {{- define "sluice.job.asks" -}}
 ([{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.metadata.?annotations.orValue({}))
         && ![{{ include "sluice.keys.resources" . }}].exists(k, k in {{ . }}.spec.template.?metadata.?annotations.orValue({}))
@@ -19,8 +19,9 @@ controller that is no CronJob. */}}
         && {{ include "sluice.job.asks" . }})
 {{- end -}}
 
-{{/* CEL: an unchanged manifest with `suspend: true` is applied again, as kubectl and Argo CD do, to a Job that has its slots. The
-annotation in which both store the manifest says so. An edit, a patch or a changed manifest suspends the Job. */}}
+{{/* CEL: kubectl or Argo CD is reapplying an unchanged manifest with `suspend: true` to a Job that has its slots. This
+is detected from the last-applied-configuration annotation, which both write. An edit, a patch or a changed manifest
+still suspends the Job. */}}
 {{- define "sluice.job.again" -}}
 ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
         && !oldObject.spec.?suspend.orValue(false) && object.spec.?suspend.orValue(false)
@@ -30,7 +31,7 @@ annotation in which both store the manifest says so. An edit, a patch or a chang
         && request.?options.?fieldManager.orValue('').matches('^(kubectl-client-side-apply$|argocd)'))
 {{- end -}}
 
-{{/* Sluice holds the Job back: it is suspended, and has no record of a grant. */}}
+{{/* The Job is waiting for slots: it is suspended and has no grant record. */}}
 {{- define "sluice.job.waits" -}}
 ({{ . }}.spec.?suspend.orValue(false)
         && {{ . }}.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'

@@ -1,36 +1,35 @@
-{{/* What the controller does in the namespaces it serves; tests/it/chart/rbac.rs lists the same verbs once more. */}}
+{{/* The controller's permissions in the served namespaces. tests/it/chart/rbac.rs lists the same verbs independently. */}}
 {{- define "sluice.controllerRules" -}}
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits]
-  # Worker limits of families are created, put right and deleted; the policy "limit-cage" leaves no others.
+  # Manages the worker limits of families. The "limit-cage" policy denies writes to other limits.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [sluice.dev]
   resources: [locks]
-  # Locks with an idle time are deleted in their time; the policy "limit-cage" leaves no others.
+  # Deletes locks after their idleSeconds. The "limit-cage" policy denies deleting other locks.
   verbs: [get, list, watch, delete]
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits/status, locks/status]
-  # A patch in place of the update where somebody keeps touching the object.
+  # patch is the fallback when updates keep conflicting with another writer.
   verbs: [update, patch]
 - apiGroups: [sluice.dev]
   resources: [slotclaims]
-  # Claims that have ended are deleted in their time; the policy "claim-cage" lets it delete no other.
+  # Deletes finished claims after their retention period. The "claim-cage" policy denies deleting other claims.
   verbs: [get, list, watch, delete]
 - apiGroups: [sluice.dev]
   resources: [slotclaims/status]
   verbs: [patch]
 - apiGroups: [""]
   resources: [pods]
-  # The policy "guard" leaves of this patch only our gate, annotations, label and finalizer.
+  # The "guard" policy restricts patches to Sluice's gate, annotations, label and finalizer.
   verbs: [get, list, watch, patch]
 - apiGroups: [""]
   resources: [pods/status]
-  # A timeout with on-timeout: Fail.
+  # Fails pods that time out with on-timeout: Fail.
   verbs: [patch]
 - apiGroups: [batch]
   resources: [jobs]
-  # Jobs that ask for slots as a whole are suspended until they have them. The policy "job-cage" leaves nothing else of this
-  # patch.
+  # Resumes Jobs that request slots as a whole once they are granted. The "job-cage" policy denies unrelated changes.
   verbs: [get, list, watch, patch]
 - apiGroups: [events.k8s.io]
   resources: [events]
@@ -38,9 +37,9 @@
 {{- include "sluice.openshiftRules" . }}
 {{- end -}}
 
-{{/* OpenShift checks a pod against its security context constraints again when the gate is removed: with the rights of the
-pod's ServiceAccount, and then with those of the account that removes it. The policy "guard" keeps the accounts from using this
-right for anything else. */}}
+{{/* OpenShift revalidates a pod against its security context constraints when the gate is removed: first with the
+permissions of the pod's ServiceAccount, then with those of the account that removes the gate. The "guard" policy
+prevents Sluice's accounts from using this permission for anything else. */}}
 {{- define "sluice.openshiftRules" -}}
 {{- if .Values.rbac.openshift }}
 - apiGroups: [security.openshift.io]
@@ -49,7 +48,7 @@ right for anything else. */}}
 {{- end }}
 {{- end -}}
 
-{{/* What the uninstall hook does there. */}}
+{{/* The uninstall hook's permissions in the served namespaces. */}}
 {{- define "sluice.cleanupRules" -}}
 - apiGroups: [""]
   resources: [pods]

@@ -1,5 +1,6 @@
-{{/* CEL: the end of this pod is confirmed, as src/controller/translate/pod_end.rs and crates/core/src/request/end.rs judge it. It is
-being deleted and never had a node, or the kubelet has reported its end and everything in it is over. */}}
+{{/* CEL: the pod's termination is confirmed. Either the pod is being deleted and was never scheduled, or the kubelet
+has reported a terminal phase and no container can still run. This must match
+src/controller/translate/pod_termination.rs and crates/core/src/request/termination.rs. */}}
 {{- define "sluice.podHasEnded" -}}
 ((object.spec.?nodeName.orValue('') == '' && has(object.metadata.deletionTimestamp))
         || (object.status.?phase.orValue('') in ['Succeeded', 'Failed']

@@ -1,6 +1,7 @@
-{{/* The admission webhook inside the controller, for clusters without mutating policies: its names and its port. */}}
+{{/* Names and port of the controller's admission webhook, which is used on clusters without mutating policies. */}}
 
-{{/* The configuration. The uninstall hook removes it by the same name as the binding of the policy "gate". */}}
+{{/* Name of the webhook configuration. It equals the name of the "gate" policy binding, so the uninstall hook deletes
+either by one name. */}}
 {{- define "sluice.webhook.configuration" -}}
 {{- include "sluice.fullname" . -}}-gate
 {{- end -}}
@@ -22,12 +23,12 @@ spec:
   - {name: webhook, port: 443, targetPort: webhook}
 {{- end -}}
 
-{{/* Private clusters of GKE let API servers reach 443 and 10250 on nodes, and nothing else. */}}
+{{/* By default, private GKE clusters allow API servers to reach only ports 443 and 10250 on nodes. */}}
 {{- define "sluice.webhook.port" -}}
 {{- (.Values.webhook).port | default 10250 | int -}}
 {{- end -}}
 
-{{/* Arguments of the controller. */}}
+{{/* The controller's webhook arguments. */}}
 {{- define "sluice.webhook.arguments" -}}
 - --webhook-addr
 - "[::]:{{ include "sluice.webhook.port" . }}"

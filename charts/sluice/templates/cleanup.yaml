@@ -4,9 +4,9 @@
 {{- $bindings := include "sluice.gatingBindings" . | fromJsonArray }}
 {{- $pod := dict "root" . "component" "cleanup" "container" "ungate-all" }}
 {{- $first := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-weight" "-10" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
-# Runs before anything of the release is deleted: no new pod is gated from then on, and every waiting pod is let go. It
-# changes nothing and fails, and with it the uninstall, when more pods wait than may start at once.
-# The account and its rights exist only while the uninstall runs.
+# Pre-delete hook: stops gating new pods and ungates all waiting pods. If more than cleanup.maxWaitingPods are waiting,
+# it fails the uninstall without changing anything. The ServiceAccount and its permissions exist only during the
+# uninstall.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -51,7 +51,7 @@ rules:
 {{- end }}
 {{- if include "sluice.mutates" . }}
 - apiGroups: [admissionregistration.k8s.io]
-  # Whichever of them there is.
+  # Which of these exist depends on admission.policy.
   resources: [mutatingadmissionpolicybindings, mutatingwebhookconfigurations, validatingadmissionpolicybindings]
   resourceNames: {{ toJson $bindings }}
   verbs: [delete]
@@ -78,16 +78,17 @@ metadata:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    # Why it failed is in its log.
+    # The log explains a failure.
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 5
   podFailurePolicy:
     rules:
-    # Refused, because too many pods wait: another attempt would be refused as well.
+    # Too many pods are waiting, so a retry would fail too.
     - {action: FailJob, onExitCodes: {containerName: ungate-all, operator: In, values: [123]}}
   activeDeadlineSeconds: {{ .Values.cleanup.deadlineSeconds }}
-  # Not the delete policy hook-failed: older versions of Helm do not print the log, which explains the failure.
+  # Used instead of the hook-failed delete policy, because older Helm versions do not print the log that explains the
+  # failure.
   ttlSecondsAfterFinished: 300
   template:
     metadata: {{- include "sluice.pod.metadata" $pod | nindent 6 }}

@@ -1,5 +1,5 @@
-{{- /* Templates and not Helm's crds/ folder, which is never upgraded. files/crds holds copies of crds/ (a test compares
-them): read as data, so braces in descriptions stay what they are. */ -}}
+{{- /* The CRDs are templates because Helm never upgrades its crds/ folder. files/crds holds copies of crds/ (a test
+compares them). They are read as data so that braces in descriptions are not interpreted. */ -}}
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}

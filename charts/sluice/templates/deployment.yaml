@@ -15,7 +15,8 @@ metadata:
     {{- include "sluice.labels" . | nindent 4 }}
     app.kubernetes.io/component: controller
 spec:
-  # One replica leads, the others are ready to take over. Without any, running pods keep running and waiting pods keep waiting.
+  # One replica is the leader and the others are on standby. With no replicas, running pods keep running and waiting
+  # pods keep waiting.
   replicas: {{ .Values.controller.replicas }}
   strategy:
     type: RollingUpdate
@@ -40,7 +41,7 @@ spec:
         - controller
         - --log-format
         - json
-        # Every family that the node has: with IPv4 alone it would be out of reach on IPv6 clusters.
+        # Listen on all address families; an IPv4-only listener would be unreachable on IPv6 clusters.
         - --metrics-addr
         - "[::]:{{ include "sluice.metricsPort" . }}"
         - --health-addr

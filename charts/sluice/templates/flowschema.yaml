@@ -1,6 +1,6 @@
 {{- if .Values.flowSchema.enabled }}
-# A separate flow for the requests that grants depend on, so that other clients cannot delay them. Events are not in it:
-# they share the level of all ServiceAccounts, and cannot delay a grant.
+# A separate flow for the requests that grants depend on, so that other clients cannot delay them. Events are excluded:
+# they use the priority level shared by all ServiceAccounts, so they cannot delay a grant.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:
@@ -8,7 +8,7 @@ metadata:
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   priorityLevelConfiguration: {name: {{ toYaml .Values.flowSchema.priorityLevel }}}
-  # Before "service-accounts" (9000), after what the cluster itself needs (up to 900).
+  # Takes precedence over "service-accounts" (9000), but not over the system flow schemas (up to 900).
   matchingPrecedence: {{ .Values.flowSchema.matchingPrecedence }}
   rules:
   - subjects:
@@ -32,7 +32,7 @@ spec:
       verbs: [get, list, watch, patch]
       namespaces: ["*"]
       clusterScope: true
-    # A leader that cannot renew has to stop.
+    # A leader that cannot renew its Lease must step down.
     - apiGroups: [coordination.k8s.io]
       resources: [leases]
       verbs: [get, list, watch, create, update]

@@ -1,7 +1,7 @@
 {{- if .Values.networkPolicy.enabled }}
-# For clusters that deny traffic by default. Metrics may be read from anywhere in the cluster; the probes come from the
-# node. The controller and the uninstall hook talk to the API server and to nothing else, which cannot be selected: it is
-# known by its ports only.
+# For clusters that deny traffic by default. Metrics can be scraped from anywhere in the cluster, and probes come from
+# the node. The controller and the uninstall hook connect only to the API server. A NetworkPolicy cannot select it, so
+# egress is restricted by port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -19,7 +19,7 @@ spec:
     - {port: metrics, protocol: TCP}
     - {port: health, protocol: TCP}
     {{- if eq (include "sluice.mutates" .) "webhook" }}
-    # API servers call it; they cannot be selected either.
+    # Called by API servers, which cannot be selected as a source either.
     - {port: webhook, protocol: TCP}
     {{- end }}
   egress:

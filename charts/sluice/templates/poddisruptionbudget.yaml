@@ -1,5 +1,5 @@
 {{- if gt (int .Values.controller.replicas) 1 }}
-# A drain evicts one replica at a time, so that another one can take over at once.
+# A drain evicts one replica at a time, so that another can take over immediately.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

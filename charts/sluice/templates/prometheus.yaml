@@ -12,7 +12,7 @@ spec:
       app.kubernetes.io/name: {{ include "sluice.name" . | toYaml }}
       app.kubernetes.io/instance: {{ toYaml .Release.Name }}
   endpoints:
-  # Our label "namespace" is that of the limit, not that of the controller.
+  # The "namespace" metric label is the limit's namespace, not the controller's.
   - {port: metrics, honorLabels: true}
 {{- end }}
 {{- if .Values.metrics.alerts }}

@@ -36,21 +36,21 @@ rules:
 {{ include "sluice.controllerRules" . }}
 - apiGroups: [""]
   resources: [namespaces]
-  # Labels, for limits with allowedNamespaces.from: Selector.
+  # Namespace labels, for limits with allowedNamespaces.from: Selector.
   verbs: [list, watch]
 {{- end }}
 {{- if .Values.rbac.clusterScopedReads }}
 - apiGroups: [""]
   resources: [nodes]
-  # Proof of a pod's end, for limits with releasePolicy: Confirmed.
+  # Confirms pod termination for limits with releasePolicy: Confirmed.
   verbs: [get]
 - apiGroups: [scheduling.k8s.io]
   resources: [priorityclasses]
-  # A Job names a class where a pod has its priority.
+  # A Job only names its PriorityClass, whereas a pod has the resolved priority.
   verbs: [list]
 - apiGroups: [admissionregistration.k8s.io]
-  # Are the policies of this release in force? If not, limits say Unguarded. (One list each, in place of a read for
-  # each name.)
+  # Checks that this release's policies are installed; if not, limits report the Unguarded condition. One list per kind
+  # replaces one get per policy.
   resources:
   - validatingadmissionpolicies
   - validatingadmissionpolicybindings

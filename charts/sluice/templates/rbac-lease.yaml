@@ -1,6 +1,5 @@
 {{- if .Values.rbac.create }}
-# The Lease by which the replicas take turns: that one alone, in the release's own namespace. A right to create cannot
-# be limited to a name.
+# Access to the leader election Lease in the release's namespace. RBAC cannot restrict create to a resource name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -15,7 +14,7 @@ rules:
   resources: [leases]
   resourceNames: [{{ include "sluice.fullname" . | toYaml }}]
   verbs: [get, list, watch, update]
-# Events on the Lease say which controller leads, and since which term.
+# Events on the Lease record the leader and its term.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]

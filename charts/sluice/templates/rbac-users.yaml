@@ -14,9 +14,9 @@ rules:
   resources: [concurrencylimits, locks, slotclaims]
   verbs: [get, list, watch]
 ---
-# For programs that take slots themselves: bind it to their ServiceAccount, in the namespace of their claims. No other
-# role includes it. The policy "claim-guard" lets users change only their own claims. The rights to read limits and locks
-# are for messages that name the holders; without these rights the messages leave them out.
+# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. No
+# other role includes it. The "claim-guard" policy restricts users to changing their own claims. Read access to limits
+# and locks is optional; without it, messages do not name the holders.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -30,7 +30,7 @@ rules:
   resources: [concurrencylimits, locks]
   verbs: [get, list]
 ---
-# A limit is a decision about a shared resource: users with `edit` use it, users with `admin` set it.
+# A limit governs a shared resource, so users with `edit` can use it, but only users with `admin` can change it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -52,7 +52,8 @@ rules:
   resources: [events]
   verbs: [create]
 ---
-# To remove gates manually. Bind it with a ClusterRoleBinding: in one namespace alone it does nothing. It is not bound to anyone. Cluster administrators have this right by their wildcard.
+# Allows removing gates manually. It needs a ClusterRoleBinding; a RoleBinding has no effect. It is not bound by
+# default. Cluster administrators have this permission through their wildcard rule.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -63,7 +64,8 @@ rules:
   resources: [concurrencylimits]
   verbs: [bypass]
 ---
-# Whether a controller leads: without that, users cannot tell a full limit from one that no controller serves.
+# Lets users check whether a leader is elected. Otherwise they cannot distinguish a full limit from one that no
+# controller is serving.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

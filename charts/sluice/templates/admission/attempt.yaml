@@ -1,14 +1,16 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Raises the attempt of a waiting pod in the same write that edits its request. That makes every earlier grant of this pod
-# void. Otherwise a request that is edited away and back again, while its limit is created anew, could start with slots
-# that it no longer has.
+# Raises the attempt of a waiting pod in the same write that edits its request, which invalidates every earlier grant to
+# the pod. This prevents an ABA problem: a request that is changed and changed back while its limit is recreated could
+# otherwise start with slots that it no longer holds.
 #
-# Any label counts as an edit, because a family may take its worker from any label (`perWorker.podLabel`). Raising the
-# attempt is always harmless: the controller decides about the pod again. "timed-out" is final and stays.
+# Any label change counts as an edit, because a family can read the worker name from any label (`perWorker.podLabel`).
+# Raising the attempt is always safe: the controller just evaluates the pod again. "timed-out" is final and is not
+# changed.
 #
-# `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the manifest does not
-# have it. Administrators may remove gates, so the pod would start without its slots. Such a write also removes our label,
-# which a write that is meant to start the pod keeps. So the pod goes on waiting.
+# `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the
+# manifest does not contain it. Administrators can remove gates, so the pod would start without its slots. Such a write
+# also removes the sluice.dev/managed label, which a deliberate ungating keeps. In that case this policy restores the
+# gate and the label.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -16,8 +18,8 @@ metadata:
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
-  # Computed from oldObject: running twice changes nothing more. An edit that a later webhook brings in does not come
-  # here; the guard refuses it, because the attempt was not raised with it.
+  # The mutation is computed from oldObject, so it is idempotent. It does not cover an edit by a later webhook; the
+  # "guard" policy denies that edit, because the attempt was not raised.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     {{- include "sluice.labelled" . | nindent 4 }}
@@ -59,7 +61,8 @@ spec:
          has(object.spec.schedulingGates)
           ? JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}
           : JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
-  # A JSON patch: Kubernetes 1.34 cannot merge an applied configuration into a pod that names a port or a variable twice.
+  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
+  # variables.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-

@@ -1,8 +1,8 @@
 {{- if .Values.admission.guards }}
-# A cage for our own accounts: of a claim they write the status and nothing else, and delete only what has ended. A
-# stolen token of the controller takes no claim away that its holder counts on without the history showing it. Like the
-# other cage it holds in every namespace, whichever are served. (Creating claims is not in their roles; a claim that
-# they made would be theirs by its user.)
+# Restricts Sluice's service accounts to writing the status of claims and deleting finished claims. An attacker with the
+# controller's token therefore cannot remove an active claim without leaving a trace in its history. Like the other
+# cages, this applies in every namespace, served or not. (Their roles do not allow creating claims, and spec.user would
+# attribute such a claim to them.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -22,12 +22,12 @@ spec:
       request.userInfo.username in [{{ include "sluice.controllerUser" . | squote }}, {{ include "sluice.cleanupUser" . | squote }}]
   validations:
   - expression: request.operation == 'DELETE'
-    message: Sluice's own account may change nothing of a claim but its status
+    message: Sluice's service account may only change the status of a claim
     reason: Forbidden
   - expression: >-
       request.operation != 'DELETE' || oldObject.spec.?release.orValue(false)
       || oldObject.?status.?phase.orValue('Pending') in ['Denied', 'TimedOut', 'Revoked', 'Released']
-    message: Sluice's own account may delete only claims that were released or are in a final phase
+    message: Sluice's service account may delete only claims that were released or are in a final phase
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

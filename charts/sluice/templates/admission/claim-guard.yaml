@@ -1,13 +1,13 @@
 {{- if .Values.admission.guards }}
-# A claim belongs to the user that created it. Other users cannot renew, release, relabel or delete it, whatever roles
-# they have. The controller, the garbage collector, the namespace controller and holders of the verb "bypass" on
+# A claim belongs to the user that created it. Other users cannot renew, release, relabel or delete it, regardless of
+# their roles. The controller, the garbage collector, the namespace controller and users with the "bypass" verb on
 # concurrencylimits.sluice.dev are exempt. Without this policy, users could free slots that are in use.
 #
-# A write that changes nothing is let through: that is how Kubernetes stores objects anew after a change of the API's version.
+# No-op writes are allowed, because storage version migration uses them.
 #
-# The user is read from the object before the change, so a claim is handed over by its user alone. A client does that when
-# newer credentials have another name. (An operator frees slots with the annotation sluice.dev/release on the limit, which
-# changes no claim.)
+# The owner is read from oldObject, so only the current owner can transfer a claim. A client does that when its
+# refreshed credentials have a different user name. (Operators release slots with the sluice.dev/release annotation on
+# the limit, which does not modify the claim.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -31,7 +31,7 @@ spec:
     expression: >-
       !(request.userInfo.username in [{{ include "sluice.collectors" . | replace "\n" " " }}])
   variables:
-  # dyn: compared key by key, which covers fields that are not invented yet.
+  # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
     expression: "request.operation == 'DELETE' ? dyn({}) : dyn(object.metadata)"
   - name: oldMetadata
@@ -51,7 +51,7 @@ spec:
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
       + ', and no other user may change or delete it. If its holder is gone, an operator can release its slots with the'
       + ' annotation sluice.dev/release: ' + oldObject.metadata.uid
-      + ' on the limit. Holders of the verb "bypass" on concurrencylimits.sluice.dev may change the claim'
+      + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -19,8 +19,8 @@ spec:
   validations:
   - expression: object.spec.?priority.orValue(0) <= {{ $max }}
     message: >-
-      the priority is lowered to {{ $max }}, the maximum on this cluster. Give other requests a lower priority instead, or ask
-      the operator to raise the chart value controller.maxPriority
+      the priority is lowered to {{ $max }}, the maximum on this cluster. Give other requests a lower priority instead,
+      or ask a cluster administrator to raise the chart value controller.maxPriority
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,6 +1,6 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Writes the creator into spec.user of a claim that has none, so that manifests need not name it. A claim that names
-# another user is not changed: the policy "claim" refuses it.
+# Defaults spec.user of a claim to its creator, so that manifests can omit it. A claim that specifies another user is
+# left unchanged, and the "claim" policy denies it.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -20,7 +20,7 @@ spec:
   - name: names-nobody
     expression: object.spec.?user.orValue('') == ''
   mutations:
-  # A JSON patch works without our schema, which the server learns some time after the CRD was installed.
+  # A JSON patch does not need the CRD's schema, which the API server loads some time after the CRD is installed.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-

@@ -1,6 +1,6 @@
 {{- if .Values.admission.guards }}
-# Checks what a claim asks for when it is created. The message names the bad entry. The grammar is that of the annotations
-# of pods (crates/api/src/key.rs). A rule of the CRD keeps the request from changing, so updates are checked only for the label.
+# Validates the request of a new claim, and reports the invalid entry. Keys have the same grammar as in pod annotations
+# (crates/api/src/key.rs). A CRD rule makes the request immutable, so on update only the session label is checked.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -27,7 +27,8 @@ spec:
     expression: "variables.creates ? object.spec.?slots.orValue([]) : []"
   - name: locks
     expression: "variables.creates ? object.spec.?locks.orValue([]) : []"
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters; a worker is one segment more.
+  # A key maps to an object name by replacing ':' with '--', and that name is limited to 253 characters. A worker adds
+  # one segment.
   - name: badSlots
     expression: >-
       variables.slots.map(s, s.limit).filter(k, !(
@@ -45,7 +46,7 @@ spec:
         k.matches('^{{ include "sluice.grammar.key" . }}$')
         && !k.matches('(^|[/:])(shared|exclusive)$')
         && k.substring(k.lastIndexOf('/') + 1).replace(':', '--').size() <= 253))
-  # What the token of a pod says about that pod; other credentials say nothing.
+  # The pod that a service account token is bound to. Empty for other credentials.
   - name: tokenPodUid
     expression: request.userInfo.?extra[?'authentication.kubernetes.io/pod-uid'].orValue([])
   - name: tokenPodName
@@ -54,43 +55,43 @@ spec:
   - expression: "!variables.creates || variables.user == request.userInfo.username"
     messageExpression: >-
       variables.user == ''
-      ? 'spec.user: must be the creator of the claim: write ' + strings.quote(request.userInfo.username)
-      : 'spec.user: ' + {{ include "sluice.grammar.quoted" "variables.user" }} + ' is not the creator of this claim: write '
-        + strings.quote(request.userInfo.username) + ', or leave it out if the cluster fills it in'
+      ? 'spec.user: must be the creator of the claim; set it to ' + strings.quote(request.userInfo.username)
+      : 'spec.user: ' + {{ include "sluice.grammar.quoted" "variables.user" }} + ' is not the creator of this claim; set it to '
+        + strings.quote(request.userInfo.username) + ', or omit it if the cluster sets it automatically'
     reason: Forbidden
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
       'spec.slots: limit ' + {{ include "sluice.grammar.quoted" "variables.badSlots[0]" }}
-      + ' is not of the form [namespace/]limit, as in gpu, gpu:worker-1 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, the name at most 253 characters'
+      + ' is not of the form [namespace/]limit, such as gpu, gpu:worker-1 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Names are limited to 253 characters'
   - expression: variables.badWorkers.size() == 0
     messageExpression: >-
       'spec.slots: worker ' + {{ include "sluice.grammar.quoted" "variables.badWorkers[0]" }}
-      + ' is not of the form worker-1: a-z and 0-9 with single "-" or "." between them, at most 253 characters'
-      + ' together with its limit'
+      + ' is not of the form worker-1. Use a-z and 0-9, separated by a single "-" or ".". The limit and worker names'
+      + ' together are limited to 253 characters'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
       'spec.locks: lock ' + {{ include "sluice.grammar.quoted" "variables.badLocks[0]" }}
-      + ' is not of the form [namespace/]lock, as in deploy or infra/schema: a-z and 0-9 with single "-" or "." between'
-      + ' them, ":" between segments, the name at most 253 characters, the last segment not shared or exclusive'
-      + ' (the mode is a field of its own)'
+      + ' is not of the form [namespace/]lock, such as deploy or infra/schema. Use a-z and 0-9, separated by a single'
+      + ' "-" or ".", and ":" between segments. Names are limited to 253 characters, and the last segment cannot be shared'
+      + ' or exclusive (use the mode field)'
   - expression: >-
       !variables.creates || !has(object.spec.podRef)
       || (variables.tokenPodUid == [object.spec.podRef.uid] && variables.tokenPodName == [object.spec.podRef.name])
     messageExpression: >-
       'spec.podRef: pod ' + {{ include "sluice.grammar.quoted" "object.spec.podRef.name" }}
-      + ' did not send this request. Only a request with the token of that pod can bind a claim to it; '
-      + (variables.tokenPodName.size() == 0 ? 'this request has no token of a pod'
+      + ' did not send this request. Binding a claim to a pod requires the token of that pod; '
+      + (variables.tokenPodName.size() == 0 ? 'this request has no pod-bound token'
       : 'this request comes from pod ' + strings.quote(variables.tokenPodName[0]))
-      + '. Leave podRef out and renew the claim within its lease instead'
+      + '. Omit podRef and renew the claim within its lease duration instead'
     reason: Forbidden
-  # By this label a holder watches its claims.
+  # A holder selects its claims by this label.
   - expression: >-
       variables.label == optional.none() || variables.label.value() == object.spec.?session.orValue('')
       || (!variables.creates && variables.label == oldObject.metadata.?labels[?'sluice.dev/session'])
     messageExpression: >-
       'label sluice.dev/session: ' + {{ include "sluice.grammar.quoted" "variables.label.value()" }}
-      + ' is not spec.session, ' + strings.quote(object.spec.?session.orValue('')) + '; write the same into both'
+      + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

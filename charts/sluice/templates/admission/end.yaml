@@ -1,17 +1,19 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Pods of limits with releasePolicy: Confirmed have the finalizer sluice.dev/confirm-end, so that they cannot vanish before
-# their end is confirmed. This policy removes it in the very write by which the kubelet reports the end. So such pods can be
-# deleted, and nodes drained, while no controller runs. A controller that finds such a pod gone knows that it had ended.
+# Pods that hold slots of a limit with releasePolicy: Confirmed have the sluice.dev/confirm-end finalizer, so that they
+# cannot disappear before their termination is confirmed. This policy removes the finalizer in the status write in which
+# the kubelet reports termination. Such pods can therefore be deleted, and nodes drained, while no controller is
+# running. A controller that later finds the pod gone knows that it terminated.
 #
-# It leaves the finalizer on a pod that was deleted by force or lost its node: there only the controller can tell.
-# The annotation says that the leases of the pod were written by a controller that knows of this.
+# The finalizer stays on a pod that was force-deleted or lost its node, because only the controller can resolve those
+# cases. The sluice.dev/confirmed-by annotation shows that the pod's leases were written by a controller that supports
+# this policy.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
   name: {{ include "sluice.fullname" . }}-end
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
-  # The report of a kubelet must pass whatever happens here. The finalizer then waits for a controller.
+  # A failure here must never block a kubelet's status update. The controller removes the finalizer in that case.
   failurePolicy: Ignore
   reinvocationPolicy: IfNeeded
   matchConstraints:
@@ -27,7 +29,8 @@ spec:
     expression: >-
       'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([])
       && object.metadata.?annotations[?'sluice.dev/confirmed-by'].orValue('') == 'kubelet'
-  # Without a finalizer the server deletes such a pod in this write, and the controller could not see how it ended.
+  # Without the finalizer, the API server would delete a force-deleted pod in this write, and the controller could not
+  # observe its final state.
   - name: not-deleted-by-force
     expression: >-
       object.metadata.?deletionGracePeriodSeconds.orValue(1) != 0 || object.spec.?nodeName.orValue('') == ''

@@ -1,12 +1,12 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Puts gate and label on every pod that asks for slots or locks. It runs inside the API server, so it works while no
-# controller runs. (Clusters without such policies get webhook.yaml, which takes its rules and conditions from here.) A
-# pod with spec.nodeName cannot have a gate, and the policy "request" refuses it. Mirror pods are left out, because their
-# static pods already run.
+# Adds the scheduling gate and label to every pod that requests slots or locks. The policy runs inside the API server,
+# so it works while no controller is running. (Clusters without mutating policies use webhook.yaml, which reuses these
+# rules and conditions.) A pod with spec.nodeName cannot have a gate, and the "request" policy denies it. Mirror pods
+# are skipped, because their static pods are already running.
 #
-# A pod that was exported brings the record of its former grant: `kubectl get -o yaml | kubectl replace --force -f -`,
-# `kubectl debug --copy-to`, a backup. The record says nothing about the new pod, so it is removed, with the node on which
-# the former one ran. The new pod then asks like any other.
+# A copy of a pod (`kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to`, a restored backup)
+# carries the grant record of the original. That record does not apply to the new pod, so it is removed, along with the
+# original's node name. The new pod then waits like any other.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -14,9 +14,9 @@ metadata:
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
-  # Runs again if a later policy or webhook changed a pod that it had gated. It does not run again for a pod that got its
-  # annotation only later. A policy that adds the annotation has to add gate and label too, or the policy "request"
-  # refuses the pod (examples/force-slots-on-namespace.yaml).
+  # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its
+  # annotation later. A policy that adds the annotation must also add the gate and label, or the "request" policy denies
+  # the pod (see examples/force-slots-on-namespace.yaml).
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -25,8 +25,9 @@ spec:
       operations: [CREATE]
       resources: [pods]
   matchConditions:
-  # One condition, the cheap part first: the server evaluates all of them, and of one only as much as it needs. At the end: only
-  # Sluice writes this label, so a pod that brings it with a node is a copy.
+  # A single condition with the cheap checks first: the API server evaluates every condition, but short-circuits within
+  # each. The last clause detects copies: only Sluice sets the label, so a new pod with both the label and a node name
+  # is a copy.
   - name: concerns-sluice
     expression: >-
       ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
@@ -49,7 +50,8 @@ spec:
         .filter(k, k in variables.annotations)
   - name: finalizers
     expression: object.metadata.?finalizers.orValue([])
-  # JSON patches: the other kind of patch can remove nothing, and some servers refuse it for pods whose lists name a key twice.
+  # JSON patches, because an apply configuration cannot remove fields, and some servers reject it for pods with
+  # duplicate list keys.
   mutations:
   - patchType: JSONPatch
     jsonPatch:

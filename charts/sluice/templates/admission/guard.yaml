@@ -1,15 +1,16 @@
 {{- if .Values.admission.guards }}
-# Judges every change of a pod, in one policy: the API server pays for each policy that sees a request, before it evaluates
-# anything of it, and kubelets report the status of pods all the time.
+# Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
+# kubelets update pod statuses constantly.
 #
-# - After a pod was created, only the controller, and holders of the verb "bypass" on concurrencylimits.sluice.dev, may change
-#   what Sluice stores on it. The release of slots depends on this: a user who could edit `granted` could free slots that are
-#   in use.
-# - Users may still change the request while the pod waits, by the same grammar as in "request".
-# - Our own accounts may change nothing else: _cage.tpl.
+# - After a pod is created, only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can
+#   change Sluice's state on it. Releasing slots depends on this: a user who could edit `granted` could free slots that
+#   are in use.
+# - Users can still edit the request while the pod is waiting, with the same grammar as in the "request" policy.
+# - Sluice's service accounts cannot change anything else; see _cage.tpl.
 #
-# The match looks at the object before and after the change, and never at a label, because a user could remove the label
-# first. The garbage collector, the namespace controller, kubelets and workload controllers change none of these.
+# The match condition inspects both the old and the new object and does not rely on a label, because a user could remove
+# the label first. The garbage collector, the namespace controller, kubelets and workload controllers change none of
+# these fields.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,7 +18,7 @@ metadata:
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
-  # The cage holds in every namespace, whichever are served.
+  # The cage applies in every namespace, served or not.
   matchConstraints:
     resourceRules:
     - apiGroups: [""]
@@ -25,7 +26,8 @@ spec:
       operations: [UPDATE]
       resources: [pods, pods/status]
   matchConditions:
-  # One condition: the server evaluates all of them, and of one only as much as it needs. A gate can only be removed.
+  # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
+  # removed, so checking oldObject is enough.
   - name: concerns-sluice
     expression: >-
       {{ include "sluice.ourAccounts" . }}
@@ -37,7 +39,7 @@ spec:
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.finalizers" }}
         || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
-  # The server prepares each of these for every pod, whether it is used or not. So there are no more than the text needs.
+  # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   - name: caged
     expression: {{ include "sluice.ourAccounts" . }}
@@ -58,7 +60,7 @@ spec:
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: wasGated
     expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  # A status write carries no edit of a request: nothing would raise the attempt.
+  # A status write cannot edit the request, because nothing would raise the attempt.
   - name: editable
     expression: variables.wasGated && variables.gated && !variables.isStatus
   - name: changedAnnotations
@@ -75,13 +77,13 @@ spec:
     expression: variables.annotations[?'sluice.dev/attempt'].orValue('0')
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
-  # What the request is decided from; any label, because a family may take its worker from any.
+  # Whether an input of the grant changed. Any label counts, because a family can read the worker name from any label.
   - name: edited
     expression: >-
       variables.labels != variables.oldLabels
       || variables.changedAnnotations.exists(k, k in [{{ include "sluice.keys.grantInputs" . }}])
-  # By one, as the policy "attempt" does for every edit. It does not matter who raised it: a raised attempt makes leases
-  # void and never valid.
+  # Whether the attempt rose by one, as the "attempt" policy does on every edit. It does not matter who raised it:
+  # raising the attempt can only invalidate leases.
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$') && variables.attempt == string(int(variables.oldAttempt) + 1)
@@ -93,7 +95,7 @@ spec:
   - name: deniedLabels
     expression: >-
       variables.changedLabels.filter(k, !(variables.editable && k == 'sluice.dev/worker'))
-  # The policy "end" removes the finalizer in the write by which the kubelet reports the end.
+  # The "end" policy removes the finalizer in the write in which the kubelet reports termination.
   - name: confirms
     expression: >-
       variables.isStatus && !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
@@ -101,7 +103,7 @@ spec:
   - name: bypasses
     expression: >-
       {{ include "sluice.bypasses" . }}
-  # What the grammar compares with. A status write by others than the controller changes no annotation of ours.
+  # The baseline for the grammar checks. Only the controller can change sluice.dev annotations in a status write.
   - name: before
     expression: "variables.guarded && !variables.isStatus ? variables.oldAnnotations : variables.annotations"
   {{- include "sluice.grammar.variables" . | nindent 2 }}
@@ -110,17 +112,17 @@ spec:
     messageExpression: >-
       'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
       ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the controller of Sluice may change it')
-      + '. Holders of the verb "bypass" on concurrencylimits.sluice.dev are exempt'
+      : ': only the Sluice controller may change it')
+      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
       'label ' + variables.deniedLabels[0] + (variables.deniedLabels[0] == 'sluice.dev/worker'
       ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the controller of Sluice may change it')
-      + '. Holders of the verb "bypass" on concurrencylimits.sluice.dev are exempt'
+      : ': only the Sluice controller may change it')
+      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
     reason: Forbidden
-  # Annotations that were too large before this policy existed may still be made smaller step by step.
+  # Annotations that were already too large before this policy was installed can still be shrunk incrementally.
   - expression: >-
       !variables.guarded || !variables.gated || variables.annotations == variables.oldAnnotations
       || {{ include "sluice.grammar.bytes" "variables.annotations" }} <= {{ include "sluice.grammar.bytesMax" . }}
@@ -129,9 +131,9 @@ spec:
     message: >-
       {{- include "sluice.grammar.tooManyBytes" . | nindent 6 }}
   {{- if include "sluice.mutates" . }}
-  # No edit gets past the policy "attempt": neither by a webhook that runs after it, nor through pods/status. A label that is only
-  # added may: no grant was decided from its absence, and the edit that removes it again raises the attempt. So other policies and
-  # webhooks may give default labels to whatever is updated.
+  # Denies edits that evade the "attempt" policy, through a later webhook or through pods/status. Adding a label is
+  # allowed: no grant depended on its absence, and removing it again raises the attempt. This lets other policies and
+  # webhooks add default labels on update.
   - expression: >-
       !variables.guarded || !variables.edited || !variables.wasGated || !variables.gated || variables.raised
       || variables.changedLabels.size() == 0
@@ -139,23 +141,23 @@ spec:
          && !variables.changedAnnotations.exists(k, k in [{{ include "sluice.keys.grantInputs" . }}])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-
-      an edit of the request or the labels of a waiting pod must raise its annotation sluice.dev/attempt by one. Usually
-      the policy "attempt" does that; this edit was made by a webhook that runs after it, through pods/status, or on a pod
+      an edit to the request or labels of a waiting pod must raise its annotation sluice.dev/attempt by one. The
+      "attempt" policy normally does this, but this edit was made by a later webhook, through pods/status, or on a pod
       without the label sluice.dev/managed
     reason: Forbidden
   {{- end }}
   - expression: "!variables.guarded || !variables.wasGated || variables.gated || variables.bypasses"
     message: >-
-      only the controller of Sluice removes the scheduling gate sluice.dev/slots, when the pod has its slots. To remove it
-      manually you need the verb "bypass" on concurrencylimits.sluice.dev
+      only the Sluice controller removes the scheduling gate sluice.dev/slots, once the pod has its slots. Removing it
+      manually requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
       !variables.guarded || object.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
         == oldObject.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
       || variables.confirms || variables.bypasses
     message: >-
-      Sluice removes the finalizer sluice.dev/confirm-end when the end of the pod is confirmed (for a lost node: delete the
-      Node, or annotate the limit with sluice.dev/release). To remove it manually you need the verb "bypass" on
+      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed (for a lost node,
+      delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
   {{- include "sluice.grammar.validations" . | nindent 2 }}
@@ -170,8 +172,8 @@ spec:
   policyName: {{ include "sluice.fullname" . }}-guard
   validationActions: [Deny]
 ---
-# Our own accounts have no rights for the other ways into a pod. Whatever rights they are given, they do not take them. (It
-# stands below "guard", so that an upgrade from a version with the whole cage in here writes "guard" first.)
+# Denies the remaining pod subresources to Sluice's service accounts, even if RBAC is changed to allow them. (This
+# policy comes after "guard", so that an upgrade from a version that had the whole cage here applies "guard" first.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -187,7 +189,7 @@ spec:
       resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
   validations:
   - expression: "!({{ include "sluice.ourAccounts" . }})"
-    message: Sluice's own account may change pods only by patches of the pod and of its status
+    message: Sluice's service account may only patch pods and pods/status
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -199,7 +201,8 @@ spec:
   policyName: {{ include "sluice.fullname" . }}-cage
   validationActions: [Deny]
 ---
-# The other way in: binding a pod to a node copies the annotations and labels of the Binding onto the pod.
+# Binding a pod to a node copies the annotations and labels of the Binding to the pod, which would bypass the "guard"
+# policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -219,7 +222,7 @@ spec:
   - expression: >-
       !object.metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/'))
       && !object.metadata.?labels.orValue({}).exists(k, k.startsWith('sluice.dev/'))
-    message: a binding may not bring annotations or labels of sluice.dev to a pod
+    message: a binding must not have sluice.dev annotations or labels, because they would be copied to the pod
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,8 +1,8 @@
 {{- if .Values.admission.guards }}
-# Warns about annotations and labels of sluice.dev that have no effect, because the pods would silently run without their
-# slots. kubectl prints the warning, and the object is created. The policies "request" and "template" refuse most typing
-# errors. This policy covers what they allow: pods of holders of the verb "bypass", such as cluster administrators, and
-# everything outside a pod template.
+# Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
+# slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
+# typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
+# metadata outside a pod template.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -25,8 +25,8 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
   matchConditions:
-  # Most pods have a controller: a Deployment copies its annotations to its ReplicaSets, and warnings to a controller are not
-  # read. The rest spares the server pods that have nothing to do with Sluice.
+  # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
+  # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
   - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
@@ -45,7 +45,7 @@ spec:
     expression: variables.template.?metadata.?annotations.orValue({})
   - name: labels
     expression: variables.template.?metadata.?labels.orValue({})
-  # The metadata that a CronJob gives its Jobs does not reach the pods either.
+  # The metadata of a CronJob's job template does not reach the pods either.
   - name: jobs
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
   - name: place
@@ -56,19 +56,19 @@ spec:
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
-  # A Job that asks itself, and not in its pod template, asks for all of its pods together.
+  # A request on the Job rather than in its pod template covers all of its pods together.
   - name: wholeJob
     expression: >-
       variables.kind in ['Job', 'CronJob']
       && [{{ include "sluice.keys.resources" . }}].exists(k,
         k in (variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({}))
         && !(k in variables.annotations))
-  # What the controller has written stays on a Job whose request is removed.
+  # The controller's annotations and label remain on a Job after its request is removed.
   - name: forJobs
     expression: >-
       [{{ include "sluice.keys.jobController" . }}, 'sluice.dev/managed']
       + (variables.wholeJob ? [{{ include "sluice.keys.request" . }}, 'sluice.dev/worker'] : [])
-  # Tools write the same annotations and labels on a workload and on its template: these are right.
+  # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
   - name: outside
     expression: >-
       variables.kind == 'Pod' ? []
@@ -86,24 +86,24 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; a pod may ask with sluice.dev/slots, locks,'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks,'
       + ' rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + ' has no effect: a pod asks for slots and locks with annotations'
+      'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
       || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
     messageExpression: >-
-      'sluice.dev/on-timeout: Fail leaves a failed pod behind at each time-out, as a ' + variables.kind
-      + ' replaces such pods and does not delete them; leave the annotation out, and the pods go on waiting'
+      'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
+      + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
   - expression: variables.outside.size() == 0
     messageExpression: >-
-      'annotation ' + variables.outside[0] + ' has no effect outside the pod template: write it into '
+      'annotation ' + variables.outside[0] + ' has no effect outside the pod template: move it to '
       + variables.place + 'annotations of this ' + variables.kind
   - expression: variables.outsideLabels.size() == 0
     messageExpression: >-
-      'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: write it into ' + variables.place
+      'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: move it to ' + variables.place
       + (variables.outsideLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations') + ' of this ' + variables.kind
 ---
 apiVersion: admissionregistration.k8s.io/v1

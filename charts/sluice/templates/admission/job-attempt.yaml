@@ -1,10 +1,10 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Looks after waiting Jobs when their users write them.
+# Handles user updates to Jobs that request slots as a whole.
 #
-# - A manifest with `suspend: false` that is applied again, as Helm and Argo CD do, leaves the Job waiting. To start it without
-#   its slots, a holder of the verb "bypass" removes the label sluice.dev/managed in the same write.
-# - A manifest with `suspend: true` that is applied again to a Job that has its slots does not suspend it.
-# - An edit of the request or of a label raises the attempt, as the policy "attempt" does for pods.
+# - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
+#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
+# - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
+# - Editing the request or a label raises the attempt, as the "attempt" policy does for pods.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -12,7 +12,7 @@ metadata:
   labels: {{- include "sluice.labels" . | nindent 4 }}
 spec:
   failurePolicy: Fail
-  # Computed from oldObject: running twice changes nothing more.
+  # The mutation is computed from oldObject, so it is idempotent.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -27,7 +27,7 @@ spec:
     expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
   - name: not-the-controller
     expression: request.userInfo.username != {{ include "sluice.controllerUser" . | squote }}
-  # A controller under another name starts it with its record, or fails it.
+  # Skips writes in which a controller with a different user name starts the Job with its grant record, or fails it.
   - name: not-granted-now
     expression: >-
       {{ include "sluice.job.again" . }}

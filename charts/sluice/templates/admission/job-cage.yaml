@@ -1,15 +1,17 @@
 {{- if .Values.admission.guards }}
-# A cage for our own accounts: RBAC can only say "patch jobs", which would include images. As the controller or the uninstall
-# hook, a write to a Job may change its label sluice.dev/managed, and while the Job waits for its slots also:
+# Least-privilege rules for Sluice's service accounts. RBAC can only grant "patch jobs", which includes changing images.
+# The controller and the uninstall hook can change a Job's sluice.dev/managed label and, while the Job is waiting for
+# slots:
 #
-# - annotations of sluice.dev and `suspend`;
-# - `parallelism` to 0 and `activeDeadlineSeconds` to 1, once the Job has timed out: then it fails without a pod.
+# - sluice.dev annotations and `suspend`;
+# - `parallelism` to 0 and `activeDeadlineSeconds` to 1 after the Job has timed out, so that it fails without creating a
+#   pod.
 #
-# Other policies and webhooks change our writes on their way. So a write to a Job that asks for slots may also add labels and
-# finalizers, and add or change annotations, outside sluice.dev: on the Job and, as policies for pods do that also look at
-# workloads, on the pod template of a Job that waits. What exists stays.
+# Other policies and webhooks can mutate Sluice's writes. So a write to a Job that requests slots can also add labels
+# and finalizers, and add or change annotations, outside sluice.dev. This includes the pod template of a waiting Job,
+# because pod policies often mutate workloads too. Existing entries must be preserved.
 #
-# All this holds in every namespace, whichever are served.
+# These rules apply in every namespace, served or not.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -41,10 +43,11 @@ spec:
     expression: object.metadata.?labels.orValue({})
   - name: oldLabels
     expression: oldObject.metadata.?labels.orValue({})
-  # Our accounts cannot make a Job pass for one that uses Sluice: they write annotations of sluice.dev only while it waits.
+  # Sluice's accounts cannot make this true for another Job: they can write sluice.dev annotations only while a Job is
+  # waiting.
   - name: uses
     expression: variables.oldAnnotations.exists(k, k.startsWith('sluice.dev/'))
-  # dyn: compared key by key, which covers fields that are not invented yet.
+  # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
     expression: dyn(object.metadata)
   - name: oldMetadata
@@ -53,7 +56,7 @@ spec:
     expression: dyn(object.spec)
   - name: oldSpec
     expression: dyn(oldObject.spec)
-  # The last three are kept by the server itself.
+  # The API server maintains the last three.
   - name: openMetadata
     expression: "['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation']"
   - name: openSpec
@@ -62,8 +65,8 @@ spec:
     expression: dyn(object.spec.template).?metadata.orValue({})
   - name: oldPods
     expression: dyn(oldObject.spec.template).?metadata.orValue({})
-  # Labels or annotations of the pod template were added, or annotations changed, and nothing else of it. Only while the Job
-  # waits: the API server refuses it later.
+  # Whether the only changes to the pod template are added labels, and added or changed annotations. Limited to waiting
+  # Jobs, because the API server rejects such changes later.
   - name: onlyMarksPods
     expression: >-
       variables.waits && variables.spec.template.?spec == variables.oldSpec.template.?spec
@@ -78,23 +81,24 @@ spec:
       && variables.oldPods.?annotations.orValue({}).all(k, k in variables.pods.?annotations.orValue({}))
   validations:
   - expression: request.?subResource.orValue('') == ''
-    message: Sluice's own account may not write the status of a Job
+    message: Sluice's service account may not write the status of a Job
     reason: Forbidden
   - expression: >-
       variables.metadata.all(k, k in variables.openMetadata
         || (k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
       && variables.oldMetadata.all(k, k in variables.openMetadata || k in variables.metadata)
-    message: Sluice's own account may not change this part of a Job's metadata
+    message: Sluice's service account may not change this part of a Job's metadata
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
         || (k.startsWith('sluice.dev/') ? variables.waits : variables.uses))
       && variables.oldAnnotations.all(k, (variables.waits && k.startsWith('sluice.dev/')) || k in variables.annotations)
     message: >-
-      Sluice's own account may only change annotations of sluice.dev, and only while the Job waits for its slots. Other policies
-      may add and change annotations in its writes, but remove none
+      Sluice's service account may only change sluice.dev annotations, and only while the Job is waiting for slots.
+      Other policies may add or change annotations in its requests, but not remove any
     reason: Forbidden
-  # The API server gives a Job without labels those of its pod template: so when ours was the only one.
+  # The API server copies the pod template's labels to a Job that has none, which happens when Sluice removes the only
+  # label.
   - expression: >-
       variables.labels.all(k, k == 'sluice.dev/managed'
         || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
@@ -102,18 +106,19 @@ spec:
               || object.spec.template.?metadata.?labels[?k].orValue('') == variables.labels[k]))
       && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
-      "Sluice's own account may only change the label sluice.dev/managed. Other policies may add labels in its writes, but not change "
+      "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
       + (variables.labels.filter(k, k in variables.oldLabels && variables.labels[k] != variables.oldLabels[k])
          + variables.oldLabels.filter(k, !(k in variables.labels))).filter(k, k != 'sluice.dev/managed').join(', ')
       + {{ include "sluice.cage.others" . }}
-    message: Sluice's own account may only change the label sluice.dev/managed
+    message: Sluice's service account may only change the label sluice.dev/managed
     reason: Forbidden
   - expression: >-
       object.metadata.?finalizers.orValue([]).all(f, f in oldObject.metadata.?finalizers.orValue([])
         || variables.uses && !f.startsWith('sluice.dev/'))
       && oldObject.metadata.?finalizers.orValue([]).all(f, f in object.metadata.?finalizers.orValue([]))
     message: >-
-      Sluice's own account may not change the finalizers of a Job. Other policies may add some in its writes, but remove none
+      Sluice's service account may not change the finalizers of a Job. Other policies may add finalizers in its requests,
+      but not remove any
     reason: Forbidden
   - expression: >-
       variables.spec.all(k, k in variables.openSpec
@@ -121,17 +126,17 @@ spec:
         || k == 'template' && variables.onlyMarksPods)
       && variables.oldSpec.all(k, k in variables.openSpec || k in variables.spec)
     messageExpression: >-
-      "Sluice's own account may change nothing in a Job's spec but suspend, and only while the Job waits for its slots; and not "
+      "Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots, not "
       + (variables.spec.filter(k, !(k in variables.oldSpec) || variables.spec[k] != variables.oldSpec[k])
          + variables.oldSpec.filter(k, !(k in variables.spec))).join(', ')
       + {{ include "sluice.cage.others" . }}
-    message: Sluice's own account may change nothing in a Job's spec but suspend, and only while the Job waits for its slots
+    message: Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots
     reason: Forbidden
   - expression: >-
       !variables.gaveUp || object.spec.?suspend.orValue(false)
       || (object.spec.?parallelism.orValue(1) == 0 && object.spec.?activeDeadlineSeconds.orValue(0) == 1)
       || request.userInfo.username == {{ include "sluice.cleanupUser" . | squote }}
-    message: Sluice's own account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
+    message: Sluice's service account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

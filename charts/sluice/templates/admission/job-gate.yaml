@@ -1,11 +1,13 @@
 {{- if hasPrefix "v1" (include "sluice.mutates" .) }}
-# Suspends and labels every created Job that asks for slots or locks as a whole. Its pods are created when it has them all.
+# Suspends and labels every new Job that requests slots or locks as a whole, so that its pods are created only after the
+# grant.
 #
-# A Job that was exported brings the record of its former grant. The record says nothing about the new Job, so it is removed.
+# A copy of a Job carries the grant record of the original. That record does not apply to the new Job, so it is removed.
 #
-# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still stopping, and both would use
-# the same slots. The API server applies its default before admission, so an explicit TerminatingOrFailed is overridden too. The
-# field is mutable: an update that resets it, or that turns a Job into a whole Job, gets this mutation and no other.
+# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still terminating, and
+# both pods would use the same slots. The API server applies its default before admission, so an explicit
+# TerminatingOrFailed is overridden too. The field is mutable: an update that resets it, or that adds a whole-Job
+# request, gets this mutation and no other.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:

@@ -1,8 +1,8 @@
 {{- if .Values.admission.guards }}
-# What Sluice stores on a Job that asks for slots as a whole is changed by the controller, and by holders of the verb "bypass"
-# on concurrencylimits.sluice.dev. Users may edit the request of a waiting Job, but cannot start the Job.
+# Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
+# Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it.
 #
-# The match looks at the object before the change, because a user could remove the label first.
+# The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -44,7 +44,7 @@ spec:
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
-  # By one, as the policy "job-attempt" does for every edit.
+  # Whether the attempt rose by one, as the "job-attempt" policy does on every edit.
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$')
@@ -59,35 +59,35 @@ spec:
         || variables.waited && variables.edited && variables.raised && !variables.isStatus)
       || variables.bypasses
     message: >-
-      only the controller of Sluice may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
+      only the Sluice controller may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
     reason: Forbidden
   - expression: >-
       object.metadata.?labels[?'sluice.dev/managed'].orValue('') == oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('')
       || variables.bypasses
-    message: only the controller of Sluice may change the label sluice.dev/managed of a Job that asks for slots
+    message: only the Sluice controller may change the label sluice.dev/managed of a Job that requests slots
     reason: Forbidden
-  # A Job that was adopted has no record: its annotations say what it holds.
+  # An adopted Job has no grant record, so its annotations define what it holds.
   - expression: >-
       variables.waited || 'sluice.dev/granted' in variables.oldAnnotations || !variables.edited
       || [{{ include "sluice.keys.grantInputs" . }}].all(k,
            variables.annotations[?k] == variables.oldAnnotations[?k])
       || variables.bypasses
-    message: the request of a Job cannot change while the Job runs; create a new Job
+    message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
   - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
     message: >-
-      this Job waits for its slots, and the controller of Sluice starts it when it has them. To start it without them you need
-      the verb "bypass" on concurrencylimits.sluice.dev
+      this Job is waiting for slots, and the Sluice controller will start it once they are granted. Starting it without
+      them requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
       !variables.waited || variables.bypasses
       || {{ include "sluice.job.asks" "object" }}
     message: >-
-      this Job waits for its slots as a whole, and after this edit nothing would start it: its annotations are gone, its pod
-      template asks too, or another controller is to start it. Delete the Job and create it again
+      this Job is waiting for slots as a whole, and after this edit nothing would start it: the edit removes its
+      request, adds a request to its pod template, or hands it to another controller. Delete the Job and create it again
     reason: Forbidden
   {{- if include "sluice.mutates" . }}
-  # A label that is only added need not, as in the policy "guard".
+  # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
@@ -96,15 +96,15 @@ spec:
               variables.annotations[?k] == variables.oldAnnotations[?k])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-
-      an edit of the request or the labels of a waiting Job must raise its annotation sluice.dev/attempt by one. Usually the
-      policy "job-attempt" does that; this edit was made by a webhook that runs after it, or through jobs/status
+      an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
+      "job-attempt" policy normally does this, but this edit was made by a later webhook or through jobs/status
     reason: Forbidden
   {{- end }}
-  # The controller has resumed it without a pod, so that it fails.
+  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
   - expression: >-
       variables.oldAttempt != 'timed-out' || oldObject.spec.?parallelism.orValue(1) != 0
       || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses
-    message: this Job has waited as long as it was willing to, and fails now; create a new Job
+    message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,6 +1,6 @@
 {{- if .Values.admission.guards }}
-# Warns about Jobs whose own annotations have no effect, because another controller starts the Job, and when a Job that has its
-# slots is suspended, and about a podReplacementPolicy other than Failed. It refuses nothing.
+# Warns when a Job's annotations have no effect because another controller starts the Job, when a Job that has its slots
+# is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -21,7 +21,7 @@ spec:
       request.operation == 'CREATE'
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
          && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
-  # Where the pod template asks too, the template counts, and all is right.
+  # If the pod template also has a request, that one applies and no warning is needed.
   - name: asks-outside-its-template
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
@@ -29,27 +29,29 @@ spec:
   validations:
   - expression: request.operation == 'CREATE'
     message: >-
-      this suspends a Job that has its slots: Kubernetes deletes its pods, and the Job keeps the slots until it has ended. If the
-      manifest says "suspend: true", remove that line, because Sluice suspends and starts the Job itself
+      this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
+      finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
+      automatically
   - expression: "request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))"
     message: >-
-      Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its annotations of sluice.dev have no effect: write them into
-      spec.template.metadata.annotations, and each pod waits for its own slots
+      Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
+      spec.template.metadata.annotations, so that each pod waits for its own slots
   - expression: >-
       request.operation != 'CREATE' || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
         && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))
     message: >-
-      another controller starts this Job, so its annotations of sluice.dev have no effect: write them into
-      spec.template.metadata.annotations, and each pod waits for its own slots
-  # The policy "job-gate" has overridden the field by now, but the annotation of kubectl still has the manifest.
+      another controller starts this Job, so its sluice.dev annotations have no effect: move them to
+      spec.template.metadata.annotations, so that each pod waits for its own slots
+  # The "job-gate" policy has already overridden the field, but kubectl's annotation still contains the original
+  # manifest.
   - expression: >-
       request.operation != 'CREATE' || !{{ include "sluice.job.asks" "object" }}
       || object.spec.?podReplacementPolicy.orValue('Failed') == 'Failed'
       && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
         .contains('"podReplacementPolicy":"TerminatingOrFailed"')
     message: >-
-      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a stopping pod and its replacement would use
-      the same slots. {{ if include "sluice.mutates" . }}Sluice has set that value{{ else }}This cluster does not set it{{ end }}; write it into the manifest
+      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a terminating pod and its replacement would use
+      the same slots. {{ if include "sluice.mutates" . }}Sluice has set that value{{ else }}This cluster does not set it{{ end }}; add it to the manifest
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,9 +1,9 @@
 {{- if .Values.admission.guards }}
-# A cage for our own accounts: RBAC can only say "create, patch and delete limits". They need that for the limits of the
-# workers of a family, which are owned by the family's limit, and delete locks that have an idle time. Every other limit is its
-# users' alone. Backups are often restored without owners: then the annotation sluice.dev/parent-generation tells that a limit was
-# made for a worker, and the controller gives it its owner back. Like the other cages it holds in every namespace, whichever are
-# served. (A status is the policy "status".)
+# Least-privilege rules for Sluice's service accounts. RBAC can only grant create, patch and delete on all limits. The
+# controller needs those verbs only for worker limits, which are owned by their family's limit, and to delete locks with
+# idleSeconds. Backups are often restored without owner references; the sluice.dev/parent-generation annotation then
+# identifies a worker limit, and the controller restores its owner. Like the other cages, this applies in every
+# namespace, served or not. (The "status" policy covers status writes.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -32,8 +32,8 @@ spec:
         owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
       || request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds)
     message: >-
-      Sluice's own account may create, change and delete only the limits of a family's workers, and delete only locks with
-      spec.idleSeconds
+      Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
+      that have spec.idleSeconds
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,5 @@
 {{- if .Values.admission.guards }}
-# Checks the request annotations when a pod is created. The message names the bad entry. The policy "guard" checks edits.
+# Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -14,8 +14,8 @@ spec:
       operations: [CREATE]
       resources: [pods]
   matchConditions:
-  # The cheap check first: most pods do not use Sluice. Only nodes create mirror pods of their static pods, but every user may
-  # write the annotation.
+  # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
+  # any user can set the mirror annotation.
   - name: concerns-sluice
     expression: >-
       ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
@@ -43,8 +43,8 @@ spec:
   - expression: >-
       !variables.requests || object.spec.?nodeName.orValue('') == ''
     message: >-
-      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: leave
-      spec.nodeName out (a nodeSelector or node affinity chooses the node too), or remove the annotations
+      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove
+      spec.nodeName (use a nodeSelector or node affinity to select the node), or remove the annotations
       sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits
   {{- include "sluice.grammar.validations" . | nindent 2 }}
   - expression: >-
@@ -52,37 +52,40 @@ spec:
       || {{ include "sluice.bypasses" . }}
     messageExpression: >-
       'annotation ' + variables.foreign[0] + (variables.foreign[0] in [{{ include "sluice.keys.controller" . }}]
-      ? ': only the controller of Sluice may write it; remove it from the manifest'
-      : ': is unknown; a pod may ask with sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
+      ? ': only the Sluice controller may write it; remove it from the manifest'
+      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
       + ' if-missing and only-latest')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || {{ include "sluice.bypasses" . }}
     message: >-
-      only the controller of Sluice adds finalizers of sluice.dev; remove them from the manifest
+      only the Sluice controller may add sluice.dev finalizers; remove them from the manifest
   - expression: >-
       !variables.gated
       || {{ include "sluice.grammar.bytes" "variables.annotations" }} <= {{ include "sluice.grammar.bytesMax" . }}
     message: >-
       {{- include "sluice.grammar.tooManyBytes" . | nindent 6 }}
-  # The mutating policy adds these. They are missing only if it is not installed, or if they were removed afterwards.
-  # Not for pods with spec.nodeName, which cannot have a gate. They were refused above.
+  # The mutating policy adds the gate and label. They are missing only if it is not installed or they were removed
+  # afterwards. Pods with spec.nodeName cannot have a gate and are denied above.
+  #
+  # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
+  # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
   - expression: >-
       !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
-      sluice.dev/slots, or it would run without its slots. This cluster does not add it: write
-      "schedulingGates: [{name: sluice.dev/slots}]" into the pod's spec and the label sluice.dev/managed: "true"
-      into its metadata
-      {{- if eq (include "sluice.mutates" .) "v1" }}. If the cluster is older than Kubernetes 1.36, Sluice has to be installed
+      sluice.dev/slots, or it would run without its slots. This cluster does not add it automatically: add
+      "schedulingGates: [{name: sluice.dev/slots}]" to the pod's spec and the label sluice.dev/managed: "true"
+      to its metadata
+      {{- if eq (include "sluice.mutates" .) "v1" }}. If the cluster is older than Kubernetes 1.36, install Sluice
       with Helm or with install-before-1.36.yaml
       {{- end }}
   - expression: >-
       !variables.gated
       || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
     message: >-
-      a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true". Without it
-      the controller does not see the pod
+      a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true", because
+      the controller watches only pods with that label
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

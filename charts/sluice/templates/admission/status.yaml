@@ -1,7 +1,7 @@
 {{- if .Values.admission.guards }}
-# The status of a limit or lock lists its holders, and the status of a claim is its grant. Only the controller writes
-# them, whatever roles other users have, and no verb is exempt. (To repair a status manually, delete the binding of this
-# policy first.)
+# The status of a limit or lock lists its holders, and the status of a claim is its grant. Only the controller can write
+# them, regardless of other users' roles, and the "bypass" verb does not apply. (To repair a status manually, delete
+# this policy's binding first.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -20,7 +20,7 @@ spec:
   validations:
   - expression: request.userInfo.username == {{ include "sluice.controllerUser" . | squote }}
     message: >-
-      only the controller of Sluice writes the status of limits, locks and claims. To release a claim, set its spec.release.
+      only the Sluice controller may write the status of limits, locks and claims. To release a claim, set its spec.release.
       To release the slots of a holder that is gone, annotate the limit with sluice.dev/release: <uid of the holder>
     reason: Forbidden
 ---

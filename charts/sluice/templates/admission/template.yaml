@@ -1,6 +1,6 @@
 {{- if .Values.admission.guards }}
-# Checks the pod templates of workloads by the same grammar. So the user sees the mistake at once, and not the controller
-# that creates the pods later.
+# Validates workload pod templates with the same grammar as pods, so that the error goes to the user immediately rather
+# than to the workload controller that creates the pods later.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -45,16 +45,16 @@ spec:
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ' of the pod template: '
       + (variables.foreign[0] == 'sluice.dev/only-latest'
-        ? 'a pod that replaces a failed one would count as newer, and take the place of the newest request; remove it'
-        : 'is not one that a pod may ask with; these are'
+        ? 'a pod that replaces a failed one would count as newer and supersede the newest request; remove it'
+        : 'not supported; supported annotations are'
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
   - expression: >-
       !variables.fresh.exists(k, k in [{{ include "sluice.keys.resources" . }}])
       || variables.template.spec.?nodeName.orValue('') == ''
     message: >-
-      a pod template with spec.nodeName set makes pods that cannot wait for slots or locks: leave spec.nodeName out (a
-      nodeSelector or node affinity chooses the node too), or remove the annotations sluice.dev/slots,
-      sluice.dev/locks and sluice.dev/rate-limits
+      a pod template with spec.nodeName set creates pods that cannot wait for slots or locks: remove spec.nodeName (use
+      a nodeSelector or node affinity to select the node), or remove the annotations sluice.dev/slots, sluice.dev/locks
+      and sluice.dev/rate-limits
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,8 +1,9 @@
 {{- if .Values.admission.guards }}
-# Warns about annotations on a Workflow of Argo or on a JobSet that do not reach the pods, because the pods would silently run
-# without their slots. It refuses nothing, and does nothing where these tools are not installed.
+# Warns about annotations on an Argo Workflow or a JobSet that do not reach the pods, because the pods would silently
+# run without their slots. It denies nothing, and has no effect if these tools are not installed.
 #
-# These tools do not pass on warnings about the Jobs and pods that they create. So this one comes with the object itself.
+# These tools do not forward warnings about the Jobs and pods that they create, so the warning is issued for the parent
+# object.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12,7 +13,8 @@ spec:
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
-    # Argo writes the whole Workflow, which can be large, with each step that begins or ends. So only its creation is looked at.
+    # Only creation is checked, because Argo rewrites the whole Workflow, which can be large, whenever a step starts or
+    # finishes.
     - apiGroups: [argoproj.io]
       apiVersions: ["*"]
       operations: [CREATE]
@@ -26,7 +28,7 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [jobsets]
   matchConditions:
-  # A CronWorkflow copies its annotations to its Workflows, and reads no warnings.
+  # A CronWorkflow copies its annotations to its Workflows, and its controller ignores warnings.
   - name: written-by-its-user
     expression: >-
       !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
@@ -38,14 +40,14 @@ spec:
     expression: request.kind.kind == 'JobSet'
   - name: workflow
     expression: "request.kind.kind == 'CronWorkflow' ? object.spec.workflowSpec : object.spec"
-  # The annotations of each kind of pod that the object describes.
+  # The annotations of each pod template in the object.
   - name: pods
     expression: >-
       variables.isJobSet
       ? object.spec.?replicatedJobs.orValue([]).map(j, j.template.spec.template.?metadata.?annotations.orValue({}))
       : [variables.workflow.?podMetadata.?annotations.orValue({})]
         + variables.workflow.?templates.orValue([]).map(t, t.?metadata.?annotations.orValue({}))
-  # Tools write the same annotations on an object and on its pods: these are right.
+  # Tools often write the same annotations on an object and on its pods, which is harmless.
   - name: own
     expression: >-
       variables.keys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.pods.exists(p, k in p))
@@ -58,14 +60,14 @@ spec:
   validations:
   - expression: variables.own.size() == 0
     messageExpression: >-
-      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': write it into '
+      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
       + (variables.isJobSet ? 'spec.replicatedJobs[].template.spec.template.metadata.annotations'
         : (request.kind.kind == 'CronWorkflow' ? 'spec.workflowSpec.' : 'spec.')
-          + 'templates[].metadata.annotations, and each pod of that template waits for its own slots')
+          + 'templates[].metadata.annotations, so that each pod of that template waits for its own slots')
   - expression: variables.jobs.size() == 0
     messageExpression: >-
-      'the JobSet starts its Jobs itself, so the annotations of sluice.dev on the Job ' + variables.jobs[0].name
-      + ' have no effect: write them into template.spec.template.metadata.annotations, and each pod waits for its own slots'
+      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name
+      + ' have no effect: move them to template.spec.template.metadata.annotations, so that each pod waits for its own slots'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

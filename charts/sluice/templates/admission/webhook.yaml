@@ -2,22 +2,23 @@
 {{- $configuration := include "sluice.webhook.configuration" . }}
 {{- $service := include "sluice.webhook.service" . }}
 {{- $labels := include "sluice.labels" . }}
-{{- /* Rules, namespaces and conditions are those of the policies, which are rendered here to be read and not installed. */}}
+{{- /* The rules, namespaces and conditions are taken from the policies, which are rendered here but not installed. */}}
 {{- $values := merge (dict "admission" (dict "policy" "enabled")) (deepCopy .Values) }}
 {{- $policies := dict "Values" $values "Release" .Release "Chart" .Chart "Capabilities" .Capabilities "Template" .Template }}
-# What the mutating policies do, for a cluster that does not serve them: the same objects are sent to the controller,
-# which answers with the same changes. API servers check the conditions before they call, so a pod without annotations of
-# Sluice never comes here and can be created while no controller runs. A pod with them is then refused, and its Job or
-# ReplicaSet tries again.
+# Fallback for clusters without mutating admission policies: the same objects are sent to the controller, which responds
+# with the same mutations. API servers evaluate the match conditions before calling the webhook, so pods without
+# sluice.dev annotations can be created while no controller is running. Annotated pods are denied during that time, and
+# their Job or ReplicaSet retries.
 #
-# caBundle is left out: each replica adds its own certificate to it.
+# caBundle is omitted, because each replica adds its certificate to it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
   name: {{ $configuration }}
   labels: {{- $labels | nindent 4 }}
   annotations:
-    # AKS would change the namespaceSelector, and the next upgrade would fail with a conflict. Others do not read it.
+    # Without this, AKS modifies the namespaceSelector and the next upgrade fails with a conflict. Other platforms
+    # ignore it.
     admissions.enforcer/disabled: "true"
 webhooks:
 {{- range $name := list "gate" "attempt" "claim-user" "job-gate" "job-attempt" }}
@@ -48,7 +49,7 @@ metadata:
 rules:
 - apiGroups: [admissionregistration.k8s.io]
   resources: [mutatingwebhookconfigurations]
-  # Its certificate goes into caBundle. The policy below leaves nothing else of this patch.
+  # Lets the controller add its certificate to caBundle. The policy below denies any other change.
   resourceNames: [{{ $configuration }}]
   verbs: [get, patch]
 ---
@@ -65,8 +66,8 @@ subjects:
 {{- end }}
 {{- if .Values.admission.guards }}
 ---
-# A cage for our own account: a webhook can be pointed at any server and any kind of object, so of its configuration the
-# controller may change the certificates and nothing else.
+# Restricts the controller to changing the certificates in its webhook configuration, because a webhook can be pointed
+# at any server and any kind of object.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -95,7 +96,7 @@ spec:
         w.all(k, k == 'clientConfig' || (k in o && w[k] == o[k])) && o.all(k, k in w)
         && w.clientConfig.all(k, k == 'caBundle' || (k in o.clientConfig && w.clientConfig[k] == o.clientConfig[k]))
         && o.clientConfig.all(k, k in w.clientConfig)))
-    message: Sluice's own account may change only the certificates (caBundle) of its webhook
+    message: Sluice's service account may change only the certificates (caBundle) of its webhook
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
