@@ -68,12 +68,12 @@
 - {annotation: sluice.dev/slots, value: "gpu=1;db=2", error: "after '='"}
 - {annotation: sluice.dev/slots, value: "gpu = 1", error: "' ' is not allowed"}
 - {annotation: sluice.dev/slots, value: "gpu db", error: "' ' is not allowed"}
-- {annotation: sluice.dev/slots, value: "/gpu", error: "\"\" is not a namespace"}
+- {annotation: sluice.dev/slots, value: "/gpu", error: "\"\" is not a valid namespace"}
 - {annotation: sluice.dev/slots, value: "licences/", error: "a segment of the key is empty"}
 - {annotation: sluice.dev/slots, value: "a/b/c", error: "'/' is not allowed"}
-- {annotation: sluice.dev/slots, value: "Licences/matlab", error: "\"Licences\" is not a namespace"}
-- {annotation: sluice.dev/slots, value: "a.b/matlab", error: "is not a namespace"}
-- {annotation: sluice.dev/slots, value: "a:b/matlab", error: "is not a namespace"}
+- {annotation: sluice.dev/slots, value: "Licences/matlab", error: "\"Licences\" is not a valid namespace"}
+- {annotation: sluice.dev/slots, value: "a.b/matlab", error: "is not a valid namespace"}
+- {annotation: sluice.dev/slots, value: "a:b/matlab", error: "is not a valid namespace"}
 - {annotation: sluice.dev/slots, value: "n", times: 64, end: "/gpu", error: "at most 63 characters"}
 - {annotation: sluice.dev/slots, value: "g", times: 254, error: "too long"}
 # One segment more than its length shows: each ':' is two characters of the object's name.
@@ -91,8 +91,8 @@
 - {annotation: sluice.dev/slots, value: "{\"gpu\": 1}", error: "is not allowed"}
 - {annotation: sluice.dev/slots, value: "g,", times: 64, end: "g", error: "has 65 entries"}
 - {annotation: sluice.dev/slots, value: "gpu=1,", times: 299, end: "gpu=1", error: "has 300 entries"}
-- {annotation: sluice.dev/slots, value: " ", times: 4094, end: "gpu", error: "at most 4096 are read"}
-- {annotation: sluice.dev/slots, value: "gpu=1,", times: 20000, end: "gpu=1", error: "at most 4096 are read"}
+- {annotation: sluice.dev/slots, value: " ", times: 4094, end: "gpu", error: "at most 4096 bytes are allowed"}
+- {annotation: sluice.dev/slots, value: "gpu=1,", times: 20000, end: "gpu=1", error: "at most 4096 bytes are allowed"}
 
 # === locks: accepted ===
 - {annotation: sluice.dev/locks, value: "deploy-db", ok: "deploy-db:exclusive"}
@@ -110,7 +110,7 @@
 - {annotation: sluice.dev/locks, value: "shared:a", ok: "shared:a:exclusive"}
 
 # === locks: refused ===
-- {annotation: sluice.dev/locks, value: "", error: "name at least one lock"}
+- {annotation: sluice.dev/locks, value: "", error: "specify at least one lock"}
 - {annotation: sluice.dev/locks, value: "a,", error: "entry 2 is empty"}
 - {annotation: sluice.dev/locks, value: "shared", error: "these are modes"}
 - {annotation: sluice.dev/locks, value: "infra/exclusive", error: "these are modes"}
@@ -119,8 +119,8 @@
 - {annotation: sluice.dev/locks, value: "exclusive:shared", error: "these are modes"}
 - {annotation: sluice.dev/locks, value: ":shared", error: "a segment of the key is empty"}
 - {annotation: sluice.dev/locks, value: "schema:Shared", error: "'S' is not allowed"}
-- {annotation: sluice.dev/locks, value: "schema=1", error: "a lock has no number"}
-- {annotation: sluice.dev/locks, value: "schema:shared=1", error: "a lock has no number"}
+- {annotation: sluice.dev/locks, value: "schema=1", error: "a lock takes no slot count"}
+- {annotation: sluice.dev/locks, value: "schema:shared=1", error: "a lock takes no slot count"}
 - {annotation: sluice.dev/locks, value: "a--b", error: "\"a--b\""}
 - {annotation: sluice.dev/locks, value: "a:", times: 253, end: "a", error: "too long"}
 - {annotation: sluice.dev/locks, value: "a,", times: 64, end: "a", error: "has 65 entries"}
@@ -137,7 +137,7 @@
    ok: "g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, g=1, h=1"}
 
 # === rate-limits: refused ===
-- {annotation: sluice.dev/rate-limits, value: "", error: "name at least one limit"}
+- {annotation: sluice.dev/rate-limits, value: "", error: "specify at least one limit"}
 - {annotation: sluice.dev/rate-limits, value: "api,", error: "entry 2 is empty"}
 - {annotation: sluice.dev/rate-limits, value: "API=3", error: "entry \"API=3\": 'A' is not allowed"}
 - {annotation: sluice.dev/rate-limits, value: "api=0", error: "from 1 to 1000000"}
@@ -146,10 +146,10 @@
 - {annotation: sluice.dev/rate-limits, value: "a/b/c", error: "'/' is not allowed"}
 - {annotation: sluice.dev/rate-limits, value: "a--b", error: "\"a--b\""}
 - {annotation: sluice.dev/rate-limits, value: "a,", times: 64, end: "a", error: "has 65 entries"}
-- {annotation: sluice.dev/rate-limits, value: " ", times: 4094, end: "api", error: "at most 4096 are read"}
+- {annotation: sluice.dev/rate-limits, value: " ", times: 4094, end: "api", error: "at most 4096 bytes are allowed"}
 # Both ways: held, and taken for a rate.
-- {annotation: sluice.dev/rate-limits, value: "gpu", error: "entry \"gpu\": the limit is named in sluice.dev/slots too"}
-- {annotation: sluice.dev/rate-limits, value: "api=2, gpu=3", error: "entry \"gpu=3\": the limit is named in sluice.dev/slots too"}
+- {annotation: sluice.dev/rate-limits, value: "gpu", error: "entry \"gpu\": the limit is also listed in sluice.dev/slots"}
+- {annotation: sluice.dev/rate-limits, value: "api=2, gpu=3", error: "entry \"gpu=3\": the limit is also listed in sluice.dev/slots"}
 
 # === timeout ===
 - {annotation: sluice.dev/timeout, value: "10m", ok: "600000ms"}
@@ -173,7 +173,7 @@
 - {annotation: sluice.dev/timeout, value: "8760h1ms", error: "at most 8760h"}
 - {annotation: sluice.dev/timeout, value: "99999h99999h99999h99999h", error: "at most 8760h"}
 - {annotation: sluice.dev/timeout, value: "1\u0661m", error: "is not a duration"}
-- {annotation: sluice.dev/timeout, value: "1", times: 5000, error: "at most 4096 are read"}
+- {annotation: sluice.dev/timeout, value: "1", times: 5000, error: "at most 4096 bytes are allowed"}
 
 # === on-timeout, if-missing ===
 - {annotation: sluice.dev/on-timeout, value: "Fail", ok: "Fail"}
@@ -190,12 +190,12 @@
 # === only-latest; the templates of workloads may not have it ===
 - {annotation: sluice.dev/only-latest, value: "deploy-shop", ok: "deploy-shop"}
 - {annotation: sluice.dev/only-latest, value: "v1.2-x", ok: "v1.2-x"}
-- {annotation: sluice.dev/only-latest, value: "a", times: 64, error: "is not a name"}
-- {annotation: sluice.dev/only-latest, value: "", error: "is not a name"}
-- {annotation: sluice.dev/only-latest, value: "Deploy", error: "is not a name"}
-- {annotation: sluice.dev/only-latest, value: "a:b", error: "is not a name"}
-- {annotation: sluice.dev/only-latest, value: "a--b", error: "is not a name"}
-- {annotation: sluice.dev/only-latest, value: " a", error: "is not a name"}
+- {annotation: sluice.dev/only-latest, value: "a", times: 64, error: "is not a valid name"}
+- {annotation: sluice.dev/only-latest, value: "", error: "is not a valid name"}
+- {annotation: sluice.dev/only-latest, value: "Deploy", error: "is not a valid name"}
+- {annotation: sluice.dev/only-latest, value: "a:b", error: "is not a valid name"}
+- {annotation: sluice.dev/only-latest, value: "a--b", error: "is not a valid name"}
+- {annotation: sluice.dev/only-latest, value: " a", error: "is not a valid name"}
 
 # === priority ===
 - {annotation: sluice.dev/priority, value: "0", ok: "0"}

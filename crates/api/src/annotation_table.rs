@@ -63,15 +63,15 @@ into one list literal at no runtime cost.
 */}}
 ";
 
-/// A row of a table.
+/// One row of the table.
 pub(super) struct AnnotationDoc {
-    /// The name.
+    /// The fully qualified name.
     pub(super) name: &'static str,
-    /// Annotation, label, gate or finalizer.
+    /// The kind of name, such as annotation, label, gate or finalizer.
     pub(super) kind: &'static str,
-    /// What it may be.
+    /// The allowed values.
     pub(super) value: &'static str,
-    /// What it does.
+    /// The description.
     pub(super) meaning: &'static str,
     /// The key lists that contain the annotation.
     lists: &'static [KeyList],
@@ -104,74 +104,74 @@ const fn other(
     }
 }
 
-/// What users and operators write.
+/// Names that users and operators set.
 pub(super) const OF_USERS: [AnnotationDoc; 13] = [
     annotation(
         names::SLOTS,
         &[Resources, GrantInputs, Request, Template],
         "`[namespace/]key[=slots]`, …; slots 1 to 1000000, default 1",
-        "limits whose slots the pod needs; entries for one limit add up; `climit/gpu` is the same as `gpu`",
+        "limits that the pod needs slots of; entries for the same limit are summed; `climit/gpu` is the same as `gpu`",
     ),
     annotation(
         names::LOCKS,
         &[Resources, GrantInputs, Request, Template],
         "`[namespace/]key[:shared|:exclusive]`, …; default exclusive",
-        "locks the pod needs; of two modes for one lock the stronger counts; `lock/deploy` is the same as `deploy`",
+        "locks that the pod needs; if a lock is listed twice, the stronger mode applies; `lock/deploy` is the same as `deploy`",
     ),
     annotation(
         names::RATE_LIMITS,
         &[Resources, GrantInputs, Request, Template],
-        "as `sluice.dev/slots`; of limits with `spec.decay` that are not named there",
-        "slots of rate limits that the pod takes when it starts, and does not hold",
+        "same as `sluice.dev/slots`; the limits must have `spec.decay` and must not be listed there too",
+        "rate limit slots that the pod consumes when it starts, without holding them",
     ),
     annotation(
         names::TIMEOUT,
         &[Request, Template],
-        "up to four numbers with units `h`, `m`, `s`, `ms`, as in `1h30m`; at most `8760h`",
-        "longest time to wait; without it there is no limit",
+        "up to four numbers with units `h`, `m`, `s`, `ms`, such as `1h30m`; at most `8760h`",
+        "maximum time to wait; if omitted, the pod waits indefinitely",
     ),
     annotation(
         names::ON_TIMEOUT,
         &[Request, Template],
         "`Wait` (default) or `Fail`",
-        "after the timeout: an event, or the pod fails with the reason `SlotTimeout`",
+        "action on timeout: emit an event and keep waiting, or fail the pod with reason `SlotTimeout`",
     ),
     annotation(
         names::PRIORITY,
         &[Request, Template],
-        "whole number, -2147483648 to 2147483647",
-        "priority in the queue instead of the PriorityClass value; can lower it, and raise it as far as the operator allows",
+        "integer, -2147483648 to 2147483647",
+        "queue priority, overriding the PriorityClass value; can be lower, or higher up to the maximum that the operator allows",
     ),
     annotation(
         names::IF_MISSING,
         &[GrantInputs, Request, Template],
         "`Wait` (default) or `Ignore`",
-        "what to do if a limit or lock does not exist: wait for it, or run without it",
+        "action if a limit or lock does not exist: wait for it, or run without it",
     ),
     annotation(
         names::ONLY_LATEST,
         &[Request],
-        "lower case letters and digits, single `-` and `.` between them; at most 63 characters",
-        "of the requests of the namespace with this name, only the newest waits; older ones that wait end with the reason `Superseded`; not for pod templates",
+        "lowercase letters and digits, separated by a single `-` or `.`; at most 63 characters",
+        "among requests in the namespace with the same value, only the newest keeps waiting; older waiting requests fail with reason `Superseded`; not allowed in pod templates",
     ),
     other(
         names::WORKER,
         "label",
-        "one segment of a key",
-        "worker of a family, where the limit's `perWorker.podLabel` is not another label",
+        "one key segment",
+        "selects the worker of a family, unless the limit's `perWorker.podLabel` names another label",
     ),
     annotation(names::REQUEST_GROUP, &[], "", "reserved, not used yet"),
     other(
         names::RELEASE,
         "annotation on a limit or lock",
-        "UIDs of holders, separated by commas",
-        "releases the slots of that holder, even if it may still be running",
+        "comma-separated holder UIDs",
+        "releases the slots of these holders, even if they may still be running",
     ),
     other(
         names::QUARANTINE,
         "annotation on a limit or lock",
-        "the reason; its first 200 characters are shown",
-        "nothing is granted while the annotation exists, also by the limits of its workers; when it is removed, running pods are counted first",
+        "the reason; the first 200 characters are displayed",
+        "stops all grants, including those of the limit's workers; after it is removed, running pods are recounted before grants resume",
     ),
     other(
         names::BYPASS_VERB,
@@ -181,7 +181,7 @@ pub(super) const OF_USERS: [AnnotationDoc; 13] = [
     ),
 ];
 
-/// What Sluice writes.
+/// Names that Sluice sets.
 pub(super) const OF_SLUICE: [AnnotationDoc; 10] = [
     other(
         names::GATE,
@@ -193,19 +193,19 @@ pub(super) const OF_SLUICE: [AnnotationDoc; 10] = [
         names::MANAGED,
         "label",
         "`true`",
-        "the controller watches only pods with it, so every pod with the gate needs it",
+        "required on every gated pod, because the controller watches only pods with this label",
     ),
     annotation(
         names::ATTEMPT,
         &[Controller, JobController],
-        "a number (absent: 0), or `timed-out`",
-        "raising it makes all earlier grants of the pod void",
+        "integer (0 if absent), or `timed-out`",
+        "raising it invalidates all earlier grants to the pod",
     ),
     annotation(
         names::GRANTED,
         &[Controller, JobController],
         "JSON `{attempt, leases: [{kind, namespace, key, uid, slots or mode, token}]}`",
-        "what was granted; afterwards, edits of the request have no effect",
+        "the grant record; once it is set, edits to the request have no effect",
     ),
     annotation(
         names::TOKENS,
@@ -223,25 +223,25 @@ pub(super) const OF_SLUICE: [AnnotationDoc; 10] = [
         names::FINALIZER,
         "finalizer",
         "",
-        "on holders of limits and locks with `releasePolicy: Confirmed`, until their end is confirmed",
+        "set on holders of limits and locks with `releasePolicy: Confirmed` until their termination is confirmed",
     ),
     annotation(
         names::CONFIRMED_BY,
         &[Controller],
         "`kubelet`",
-        "the API server removes `sluice.dev/confirm-end` when the kubelet has reported the end, also while no controller runs",
+        "lets the API server remove `sluice.dev/confirm-end` when the kubelet reports termination, even if no controller is running",
     ),
     other(
         names::PARENT_GENERATION,
         "annotation on a worker's limit",
-        "a number",
-        "generation of the family that the limit was made from",
+        "integer",
+        "generation of the family that the limit was created from",
     ),
     other(
         names::PARENT_SLOTS,
         "annotation on a worker's limit",
-        "a number",
-        "the slots that its family gives this worker. `spec.slots` differs where a user has changed it",
+        "integer",
+        "number of slots that the family assigns to this worker; differs from `spec.slots` if a user has changed that field",
     ),
 ];
 

@@ -1,10 +1,12 @@
-//! `SlotClaim`: the request of a process for slots and locks, and what became of it.
+//! The `SlotClaim` kind: a process's request for slots and locks, and its outcome.
 //!
-//! A pod carries its request in annotations; a process that is no pod of its own, or wants slots for a part of
-//! its life only, writes a claim. The holder writes the spec and renews it; the controller alone writes the
-//! status. The doc comments of the fields are user documentation: they become the descriptions in
-//! `crds/slotclaims.yaml` and the rows of `docs/api.md`. Nothing here decides anything. Tested through the
-//! generated CRD (`crds.rs`) and against a real server (`tests/it/crds.rs`).
+//! A pod carries its request in annotations. A process creates a claim instead if it does not run
+//! in a dedicated pod, or needs slots for only part of its lifetime. The holder writes and renews
+//! the spec; only the controller writes the status.
+//!
+//! The doc comments on the fields are user documentation: they become the descriptions in
+//! `crds/slotclaims.yaml` and `docs/api.md`. The generated CRD is tested in `crds.rs`, and against
+//! a real API server in `tests/it/crds.rs`.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps,
@@ -23,36 +25,38 @@ use crate::status::{LockMode, MAX_LEASE_SLOTS, MAX_TOKEN, MAX_UID_LENGTH, MAX_US
 
 pub use crate::spec::MIN_LEASE_DURATION_SECONDS;
 
-/// `leaseDurationSeconds` if neither the claim nor a limit that it names sets it.
+/// The default `leaseDurationSeconds`, used if neither the claim nor its limits set one.
 pub const DEFAULT_LEASE_DURATION_SECONDS: i32 = 60;
-/// Longest time that a claim waits or holds, in seconds: a year.
+/// The maximum wait or hold time of a claim, in seconds: one year.
 pub const MAX_CLAIM_SECONDS: i32 = 31_536_000;
-/// Highest priority of a claim. The lowest is the same number below 0. A PriorityClass of users has the same bounds.
+/// The maximum priority of a claim, as for a user-defined PriorityClass. The minimum is its
+/// negation.
 pub const MAX_PRIORITY: i32 = 1_000_000_000;
-/// Longest description of a holder, in characters.
+/// The maximum length of `spec.holder`.
 pub const MAX_HOLDER_LENGTH: usize = 256;
-/// Longest name of a user, in characters.
+/// The maximum length of a user name.
 pub const MAX_USER_LENGTH: usize = 512;
-/// Longest id of a session, in characters: it is a label's value too.
+/// The maximum length of a session ID, which is also used as a label value.
 pub const MAX_SESSION_LENGTH: usize = 63;
-/// Longest key with a namespace before it, in characters.
+/// The maximum length of a key with a namespace prefix.
 pub const MAX_QUALIFIED_KEY_LENGTH: usize = MAX_NAMESPACE_LENGTH + 1 + MAX_NAME_LENGTH;
-/// Most acquisitions that may use one claim at once.
+/// The maximum number of acquisitions that can use one claim concurrently.
 pub const MAX_COPIES: i32 = 10_000;
-/// Highest `renew.seq`.
+/// The maximum `renew.seq`.
 pub const MAX_SEQ: i64 = 1 << 52;
-/// Most that one renewal may raise `renew.seq` by.
+/// The maximum increase of `renew.seq` in one renewal.
 pub const MAX_SEQ_STEP: i64 = 1_000;
-/// Longest `renew.time`, in characters.
+/// The maximum length of `renew.time`.
 pub const MAX_TIME_LENGTH: usize = 35;
 /// Pattern of `renew.time`.
 pub const TIME_PATTERN: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$";
 /// Pattern of `onlyLatest`.
 pub const ONLY_LATEST_PATTERN: &str = r"^[a-z0-9]+([-.][a-z0-9]+)*$";
-/// Longest message of a claim's status, in characters.
+/// The maximum length of `status.message`.
 pub const MAX_MESSAGE_LENGTH: usize = 1024;
 
-/// Spec of a `SlotClaim`. All of it but `session`, `copies`, `renew` and `release` stays as it was created.
+/// The request of a `SlotClaim`. Immutable, except for `session`, `user`, `copies`, `renew` and
+/// `release`.
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -64,7 +68,7 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
     namespaced,
     status = "SlotClaimStatus",
     derive = "PartialEq",
-    doc = "Asks for slots and locks for a program. The program renews it while it works, and sets spec.release when it is done.",
+    doc = "SlotClaim is a client's request for slots and locks. The client renews it while working, and sets spec.release when it is done.",
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason"),
     printcolumn(name = "Limit", type_ = "string", json_path = ".spec.slots[0].limit"),
@@ -84,80 +88,89 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
 )]
 #[serde(rename_all = "camelCase", default)]
 pub struct SlotClaimSpec {
-    /// A description of the holder, such as a host, a run or a purpose.
+    /// Human-readable description of the holder, such as a host, a run or a purpose.
     #[schemars(length(max = MAX_HOLDER_LENGTH))]
     pub holder: String,
-    /// Limits, and how many slots of each. Several entries of one limit add up.
+    /// Limits to acquire, with the number of slots of each. Entries for the same limit are summed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_ENTRIES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub slots: Vec<ClaimSlots>,
-    /// Locks.
+    /// Locks to acquire.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_ENTRIES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub locks: Vec<ClaimLock>,
-    /// `Concurrency` (default): held until released or lost. `RateLimit`: taken from limits with `decay`, never
-    /// held; they come back with time.
+    /// Type of the request. With `Concurrency` (default), slots are held until they are released or
+    /// lost. With `RateLimit`, slots are consumed from limits with `decay` and refill over time.
     pub kind: ClaimKind,
-    /// Place in the queue; higher is earlier. Capped as for pods: above 0 only as far as the operator allows.
+    /// Queue priority; higher values go first. As for pods, values above 0 are capped at the
+    /// maximum that the operator allows.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = -MAX_PRIORITY, max = MAX_PRIORITY))]
     pub priority: Option<i32>,
-    /// Seconds of waiting after which the claim is `TimedOut`. 0 tries once.
+    /// Maximum number of seconds to wait before the claim becomes `TimedOut`. With 0, the claim
+    /// times out unless it can be granted immediately.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_CLAIM_SECONDS))]
     pub timeout_seconds: Option<i32>,
-    /// Seconds that a grant lasts without a renewal, no longer than its limits and locks allow. By default the shortest
-    /// `leaseDurationSeconds` of them, else 60.
+    /// Seconds that a grant lasts without a renewal, up to the maximum that its limits and locks
+    /// allow. Defaults to their shortest `leaseDurationSeconds`, or 60 if none is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_LEASE_DURATION_SECONDS, max = MAX_SECONDS))]
     pub lease_duration_seconds: Option<i32>,
-    /// Seconds after which the claim is revoked, even if it is renewed.
+    /// Seconds after the grant at which the claim is revoked, even if it is renewed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_CLAIM_SECONDS))]
     pub max_hold_seconds: Option<i32>,
-    /// What to do if a limit or lock does not exist or is too small when the claim arrives: `Deny` (default), `Wait`, or
-    /// `Ignore` (continue without those that do not exist).
+    /// Action if a limit or lock does not exist or is too small when the claim is created: `Deny`
+    /// (default), `Wait`, or `Ignore` (continue without those that do not exist).
     pub if_missing: ClaimIfMissing,
-    /// A name such as `deploy-shop`. Of the claims and pods of this namespace with the same name, only the newest waits. Older ones that
-    /// wait are `Denied` with the reason `Superseded`.
+    /// Group name, such as `deploy-shop`. Among the claims and pods in this namespace with the same
+    /// name, only the newest keeps waiting. Older waiting claims are `Denied` with reason
+    /// `Superseded`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = MAX_ONLY_LATEST_LENGTH), extend("pattern" = ONLY_LATEST_PATTERN))]
     pub only_latest: Option<String>,
-    /// The pod that the holder runs in. The claim then lasts as long as that pod, without renewals.
+    /// Pod that the holder runs in. If set, the claim lasts as long as that pod and needs no
+    /// renewals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod_ref: Option<PodReference>,
-    /// The user that created the claim, which a policy checks. Only that user can change or delete it, and hand it over by
-    /// writing another user here.
+    /// User that created the claim, verified by an admission policy. Only this user can change or
+    /// delete the claim, or transfer it by setting this field to another user.
     #[schemars(length(max = MAX_USER_LENGTH))]
     pub user: String,
-    /// Random id of the process and attempt. A process that takes over the claim writes its own id, and the previous holder
-    /// has lost it.
+    /// Random ID of the holder's process and attempt. A process takes over the claim by writing its
+    /// own ID, and the previous holder then loses it.
     #[schemars(length(max = MAX_SESSION_LENGTH))]
     pub session: String,
-    /// True if the program may use the grant for one acquisition after the other. It gives the slots back when it has no use for
-    /// them, and when the controller asks for them (`status.allowedCopies`). With `kind: RateLimit` and one limit, the claim gets a part
-    /// of the rate (`status.comesBack`).
+    /// Whether the client can reuse the grant for consecutive acquisitions. The client releases the
+    /// slots when it no longer needs them, or when the controller recalls them
+    /// (`status.allowedCopies`). With `kind: RateLimit` and a single limit, the claim is allotted a
+    /// share of the rate (`status.comesBack`).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reusable: bool,
-    /// True if another process may take over the claim by its name. The grant then has several fencing tokens (`status.uses`), so that
-    /// each holder has a higher one than the holder before it.
+    /// Whether another process can take over the claim by name. The grant then includes several
+    /// fencing tokens (`status.uses`), so that each holder has a higher token than the previous
+    /// one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub takeover: bool,
-    /// How many acquisitions can use the grant at once, each with all of `slots`. By default one. The claim waits for the slots of
-    /// one acquisition, and gets those of more if they are free at once (`status.copies`). While the claim is granted, the program can lower
-    /// this number to give slots back. Only with `reusable`, without locks, and not with `kind: RateLimit`.
+    /// Number of acquisitions that can use the grant concurrently, each with all of `slots`.
+    /// Defaults to 1. The claim waits for the slots of one acquisition, and gets more only if they
+    /// are free at that time (`status.copies`). While the claim is granted, the client can lower
+    /// this number to release slots. Requires `reusable`; not allowed with locks or
+    /// `kind: RateLimit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_COPIES))]
     pub copies: Option<i32>,
-    /// The last renewal.
+    /// Most recent renewal.
     pub renew: Renewal,
     /// Set to true to release the slots. This cannot be undone.
     pub release: bool,
 }
 
 impl SlotClaimSpec {
-    /// Returns how many acquisitions can use a claim with this status at once. While the claim waits, this is the
-    /// number that was asked for. Afterwards it is how many of the granted ones its program keeps.
+    /// Returns the number of acquisitions that can use the claim concurrently. While the claim is
+    /// pending, this is the requested number. Afterwards, it is the number of granted copies that
+    /// the client retains.
     pub fn copies_in(&self, status: &SlotClaimStatus) -> u32 {
         let asked = self.copies.unwrap_or(1);
         let copies = match status.phase {
@@ -168,137 +181,145 @@ impl SlotClaimSpec {
     }
 }
 
-/// Slots of one limit.
+/// A request for slots of one limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimSlots {
-    /// Key of the limit, as in `gpu`, `gpu:worker-1` or `licences/matlab`.
+    /// Key of the limit, such as `gpu`, `gpu:worker-1` or `licences/matlab`.
     #[schemars(length(min = 1, max = MAX_QUALIFIED_KEY_LENGTH))]
     pub limit: String,
-    /// How many slots.
+    /// Number of slots.
     #[serde(default = "one_slot")]
     #[schemars(range(min = 1, max = MAX_WEIGHT))]
     pub slots: i32,
-    /// Worker of a family: `limit: gpu, worker: worker-1` is `gpu:worker-1`.
+    /// Worker of a family. `limit: gpu, worker: worker-1` is equivalent to `gpu:worker-1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = MAX_NAME_LENGTH))]
     pub worker: Option<String>,
 }
 
-/// One lock.
+/// A request for one lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimLock {
-    /// Key of the lock, as in `deploy` or `team/schema`.
+    /// Key of the lock, such as `deploy` or `team/schema`.
     #[schemars(length(min = 1, max = MAX_QUALIFIED_KEY_LENGTH))]
     pub lock: String,
-    /// `Exclusive` (default): alone. `Shared`: together with other shared holders.
+    /// Lock mode. `Exclusive` (default) allows no other holders. `Shared` allows other shared
+    /// holders.
     #[serde(default = "exclusive")]
     pub mode: LockMode,
 }
 
-/// What a claim is for.
+/// The type of a claim's request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ClaimKind {
-    /// Held until released or lost.
+    /// Slots are held until they are released or lost.
     #[default]
     Concurrency,
-    /// Taken once; comes back with time.
+    /// Slots are consumed once and refill over time.
     RateLimit,
 }
 
-/// What a limit or lock that does not exist means to a claim.
+/// The action if a claim's limit or lock does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ClaimIfMissing {
-    /// It waits until it exists.
+    /// The claim waits until the object is created.
     Wait,
     /// The claim is denied.
     #[default]
     Deny,
-    /// The entry is left out.
+    /// The entry is ignored.
     Ignore,
 }
 
-/// A pod of the claim's namespace.
+/// A reference to a pod in the claim's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodReference {
-    /// Its name.
+    /// Name of the pod.
     #[schemars(length(min = 1, max = MAX_NAME_LENGTH))]
     pub name: String,
-    /// Its UID.
+    /// UID of the pod.
     #[schemars(length(min = 1, max = MAX_UID_LENGTH))]
     pub uid: String,
 }
 
-/// A renewal: every try has a number of its own.
+/// A lease renewal. Every attempt to renew has a distinct sequence number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Renewal {
-    /// Number of the attempt to renew. It never falls, and rises by at most 1,000 at once.
+    /// Sequence number of the renewal. Never decreases, and increases by at most 1000 per update.
     #[schemars(range(min = 0, max = MAX_SEQ))]
     pub seq: i64,
-    /// When it was sent by the holder's clock, as in `2026-01-31T09:30:00Z`. Only for display.
-    // No `format: date-time`: the server's check of that takes times that CEL or this program cannot read, and whatever
-    // cannot read a claim cannot revoke it. As a plain string it is compared as text.
+    /// Time at which the renewal was sent according to the holder's clock, such as
+    /// `2026-01-31T09:30:00Z`. Informational only.
+    // Not `format: date-time`: the API server accepts timestamps in that format that CEL or the
+    // controller cannot parse, and a claim that cannot be parsed cannot be revoked. A plain string
+    // is compared without parsing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = MAX_TIME_LENGTH), extend("pattern" = TIME_PATTERN))]
     pub time: Option<String>,
 }
 
-/// What became of a claim.
+/// Current state of a `SlotClaim`. Written by the controller.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SlotClaimStatus {
-    /// `Pending` waits, `Granted` holds. `Denied`, `TimedOut`, `Revoked` and `Released` are final; the slots of a
-    /// `Revoked` one can stay taken for a while, because its holder may not know yet.
+    /// Phase of the claim: `Pending` while it is waiting and `Granted` while it holds its slots.
+    /// `Denied`, `TimedOut`, `Revoked` and `Released` are final. The slots of a `Revoked` claim can
+    /// remain in use for some time, because its holder may not have noticed yet.
     pub phase: ClaimPhase,
-    /// Raising this number makes all earlier grants of the claim void. 2^32: the claim has given up.
+    /// Attempt number. Raising it invalidates all earlier grants to the claim. 2^32 means that the
+    /// request was abandoned.
     #[schemars(range(min = 0, max = LAST_ATTEMPT))]
     pub attempt: i64,
-    /// The reason for this phase, in one word.
+    /// Machine-readable CamelCase reason for the phase.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 64))]
     pub reason: String,
-    /// The reason in one or two sentences.
+    /// Human-readable explanation of the reason.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = MAX_MESSAGE_LENGTH))]
     pub message: String,
-    /// What was granted to each acquisition, several entries of one limit merged.
+    /// Limits and locks granted to each acquisition. Entries for the same limit are merged.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_GRANTED_LEASES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub grants: Vec<ClaimGrant>,
-    /// How many acquisitions may use the grant, one after the other. Each has its own fencing token: those of the
-    /// last one are in `grants`, those of the first one are lower by `uses` - 1. Absent: for one.
+    /// Number of consecutive acquisitions that can use the grant. Each has a separate fencing
+    /// token: `grants` contains the tokens of the last, and those of the first are lower by
+    /// `uses` - 1. Omitted if 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_USES))]
     pub uses: Option<i32>,
-    /// How fast the granted slots become available to the program again. All of them are available at first. Only for a claim of kind
-    /// `RateLimit` with `spec.reusable`.
+    /// Rate at which the granted slots refill for the client. All of them are available initially.
+    /// Set only for a `RateLimit` claim with `spec.reusable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comes_back: Option<Decay>,
-    /// How many acquisitions can use the grant at once, fixed when the claim was granted. Absent: one.
+    /// Number of acquisitions that can use the grant concurrently, fixed at grant time. Omitted
+    /// if 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_COPIES))]
     pub copies: Option<i32>,
-    /// How many acquisitions can use the grant from now on. Set when another request waits for the slots, or when the limit grants
-    /// nothing now. After the current uses, the program lowers `spec.copies` to this number. At 0 it releases the claim. Only for a
+    /// Number of copies that the client can retain. Set when another request is waiting for the
+    /// slots, or when the limit has stopped granting. After its current acquisitions finish, the
+    /// client lowers `spec.copies` to this number, or releases the claim if it is 0. Set only for a
     /// claim with `spec.reusable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_COPIES))]
     pub allowed_copies: Option<i32>,
-    /// Seconds that the grant lasts without a renewal, fixed when the claim was granted.
+    /// Seconds that the grant lasts without a renewal, fixed at grant time.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_LEASE_DURATION_SECONDS, max = MAX_SECONDS))]
     pub lease_duration_seconds: Option<i32>,
-    /// Seconds that the slots stay taken after the lease has expired, fixed when the claim was granted.
+    /// Seconds that the slots remain in use after the lease expires, fixed at grant time.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub lock_delay_seconds: Option<i32>,
-    /// When it was granted. Only for display.
+    /// Time at which the claim was granted. Informational only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub granted_at: Option<Time>,
-    /// When the grant would have ended without any renewal. Only for display.
+    /// Time at which the grant would expire if it were never renewed. Informational only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
 }
@@ -331,10 +352,10 @@ fn ahead_schema() -> JSONSchemaProps {
     }
 }
 
-/// Highest attempt. It means that the claim was given up for good.
+/// The maximum attempt, which means that the request was permanently abandoned.
 pub const LAST_ATTEMPT: i64 = 1 << 32;
 
-/// One limit or lock that was granted to a claim.
+/// A limit or lock granted to a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClaimGrant {
@@ -349,17 +370,19 @@ pub struct ClaimGrant {
     /// UID of the object.
     #[schemars(length(max = MAX_UID_LENGTH))]
     pub uid: String,
-    /// How many slots, of a limit.
+    /// Number of slots. Set only for a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_LEASE_SLOTS))]
     pub slots: Option<i32>,
-    /// Taken from a limit with `decay`: nothing is held, and the slots come back with time.
+    /// Whether the slots were consumed from a limit with `decay`. They are not held, and refill
+    /// over time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rate: bool,
-    /// How, of a lock.
+    /// Lock mode. Set only for a lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<LockMode>,
-    /// Fencing token; 0 if the limit was disabled and did not count it. Of a grant that is reused: that of the last use.
+    /// Fencing token, or 0 if the limit was disabled and did not count the claim. For a reusable
+    /// grant, this is the token of the last use.
     #[schemars(range(min = 0, max = MAX_TOKEN))]
     pub token: i64,
 }
@@ -367,18 +390,18 @@ pub struct ClaimGrant {
 /// Phase of a claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ClaimPhase {
-    /// It waits.
+    /// The claim is waiting.
     #[default]
     Pending,
-    /// Its holder has what it asked for.
+    /// The holder has the requested slots and locks.
     Granted,
-    /// It was refused when it arrived.
+    /// The request was rejected.
     Denied,
-    /// It waited as long as it was willing to.
+    /// The timeout expired before the claim was granted.
     TimedOut,
-    /// It was taken away: it expired, or by force.
+    /// The lease expired, or the claim was forcibly revoked.
     Revoked,
-    /// Its holder has given it back.
+    /// The holder released the claim.
     Released,
 }
 
@@ -390,7 +413,8 @@ impl ClaimPhase {
 }
 
 impl ClaimGrant {
-    /// Returns the grant in the form that a pod's annotation has; `None` if no controller would have written it.
+    /// Converts the grant to the form used in a pod's annotation. Returns `None` if the grant is
+    /// invalid.
     pub fn lease(&self) -> Option<GrantedLease> {
         let lease = GrantedLease {
             kind: self.kind,
@@ -408,8 +432,8 @@ impl ClaimGrant {
     }
 }
 
-/// Returns the CRD. By the schema's default, every claim has a status from its creation on. So people see that it is
-/// Pending, and a patch can test the status.
+/// Returns the CRD. The schema defaults `status`, so a new claim is displayed as `Pending` and
+/// patches can test its status.
 pub fn crd() -> CustomResourceDefinition {
     let mut crd = SlotClaim::crd();
     for version in &mut crd.spec.versions {

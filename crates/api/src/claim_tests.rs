@@ -1,5 +1,5 @@
-//! Tests that the type can read every spec that the schema accepts. If the server accepted a claim that the controller
-//! cannot read, the controller could not revoke it.
+//! Property test: every spec that the schema accepts can be deserialized. The controller could not
+//! revoke a claim that the API server accepts but the controller cannot parse.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// What Kubernetes accepts as a `date-time`, from its own regular expression, which has no bound for the fraction.
+/// The `date-time` values that Kubernetes accepts, based on its regular expression, which does not
+/// bound the fraction.
 const DATE_TIME: &str = "[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|1[0-9])[Tt]([01][0-9]):([0-5][0-9]):([0-5][0-9])(\\.[0-9]{1,12})?([Zz]|\\+01:00)";
 
 /// Generates values that a structural schema accepts.
@@ -30,7 +31,7 @@ fn taken(schema: &Value) -> BoxedStrategy<Value> {
             items.prop_map(Value::from).boxed()
         }
         "object" => object(schema),
-        other => panic!("no values of type {other}"),
+        other => panic!("cannot generate values of type {other}"),
     };
     match schema["nullable"].as_bool() {
         Some(true) => prop_oneof![1 => Just(Value::Null), 4 => value].boxed(),
@@ -44,13 +45,13 @@ fn text(schema: &Value) -> BoxedStrategy<Value> {
         (_, Value::String(pattern), _) => pattern.trim_matches(['^', '$']).to_owned(),
         (.., Value::String(format)) if format == "date-time" => DATE_TIME.to_owned(),
         (.., Value::Null) => ".{1,20}".to_owned(),
-        other => panic!("no values of {other:?}"),
+        other => panic!("cannot generate values for {other:?}"),
     };
     let texts = proptest::string::string_regex(&regex).unwrap();
     texts.prop_map(Value::from).boxed()
 }
 
-/// Generates objects that have all required fields, and any of the others.
+/// Generates objects with all required fields and any subset of the optional ones.
 fn object(schema: &Value) -> BoxedStrategy<Value> {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     let fields = schema["properties"].as_object().unwrap().iter();

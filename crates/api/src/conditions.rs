@@ -1,28 +1,30 @@
-//! The conditions of limits and locks: every type and every reason, each with what it means.
+//! Condition types and reasons of limits and locks.
 //!
-//! People and scripts match on these words. The ledger, which is plain text and numbers, decides which condition holds
-//! (`crates/core/src/messages/conditions.rs`), and a test here checks that it uses these words. `docs/api.md` prints
-//! them. A full limit is Ready: only `Saturated` says that all slots are taken. So a tool that waits for readiness does
-//! not hang on a busy limit.
+//! Users and scripts match on these names, and `docs/api.md` lists them. The ledger does not depend
+//! on this crate and has a copy of the names (`crates/core/src/messages/conditions.rs`); a test
+//! here checks that they agree.
+//!
+//! A full limit is still `Ready`; only `Saturated` reports that all slots are in use. A tool that
+//! waits for readiness therefore does not hang on a busy limit.
 
-/// What a condition is about.
+/// The type of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConditionType {
-    /// The object serves requests, or is set not to.
+    /// The object is serving requests, or is deliberately paused or disabled.
     Ready,
-    /// All slots are taken.
+    /// All slots are in use.
     Saturated,
-    /// More slots are held than exist.
+    /// More slots are held than the limit has.
     OverCommitted,
-    /// Nothing is granted until a problem is solved.
+    /// Grants are suspended until a problem is resolved.
     Quarantined,
-    /// The admission policies are missing, so nothing gates pods or keeps others from editing our annotations; or the
-    /// CRDs are too old.
+    /// The admission policies that gate pods and protect Sluice's annotations are missing, or the
+    /// CRDs are outdated.
     Unguarded,
 }
 
 impl ConditionType {
-    /// All of them.
+    /// All condition types.
     pub const ALL: [Self; 5] = [
         Self::Ready,
         Self::Saturated,
@@ -31,7 +33,7 @@ impl ConditionType {
         Self::Unguarded,
     ];
 
-    /// Returns the word in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "Ready",
@@ -43,20 +45,21 @@ impl ConditionType {
     }
 }
 
-/// Defines [`ConditionReason`] by a table: under each condition, and whether it holds, a reason and what it means.
+/// Defines [`ConditionReason`] from a table of reasons and descriptions, grouped by condition type
+/// and status.
 macro_rules! reasons {
     ($($condition:ident, $holds:literal: { $($reason:ident: $meaning:literal,)* })*) => {
-        /// Why a condition has its status.
+        /// The reason for a condition's status.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ConditionReason {
             $($(#[doc = $meaning] $reason,)*)*
         }
 
         impl ConditionReason {
-            /// All of them, by type.
+            /// All reasons, grouped by condition type.
             pub const ALL: [Self; 22] = [$($(Self::$reason,)*)*];
 
-            /// Condition, whether it holds, the word in the API, and what it means.
+            /// Returns the condition type, status, API name and description.
             fn explain(self) -> (ConditionType, bool, &'static str, &'static str) {
                 match self {
                     $($(Self::$reason => {
@@ -70,70 +73,67 @@ macro_rules! reasons {
 
 reasons! {
     Ready, true: {
-        Granting: "requests are granted as they fit",
-        AboveCapacity: "more slots are in use than the limit has; nothing new is granted until enough holders have ended",
+        Granting: "requests are granted as capacity allows",
+        AboveCapacity: "more slots are in use than the limit has; grants resume when enough holders have finished",
         Paused: "`mode: Paused`",
         Disabled: "`mode: Disabled`",
-        Family: "each worker has a limit of its own; see those",
+        Family: "each worker has a separate limit; check those limits",
     }
     Ready, false: {
-        Recounting: "the pods that already run are being counted",
-        TooManyHolders: "more holders were found than a status can list; it waits until they fit",
-        SpecInvalid: "its spec is invalid",
-        Deleting: "it is being deleted",
-        Quarantined: "it is quarantined; the condition `Quarantined` says why",
+        Recounting: "the controller is counting the pods that are already running",
+        TooManyHolders: "more holders were found than the status can list; grants resume when they fit",
+        SpecInvalid: "the spec is invalid",
+        Deleting: "the object is being deleted",
+        Quarantined: "the object is quarantined; see the `Quarantined` condition for the cause",
     }
     Saturated, true: {
-        Full: "nothing is free",
+        Full: "no capacity is free",
     }
     Saturated, false: {
-        RoomLeft: "something is free",
-        NotCounted: "it counts no holders itself: a family, or disabled",
+        RoomLeft: "some capacity is free",
+        NotCounted: "the object does not count holders, because it is a family or is disabled",
     }
     OverCommitted, true: {
         HoldersKept: "more slots are in use than the limit has, because it was lowered or running pods were found; no pod is \
                       evicted",
     }
     OverCommitted, false: {
-        WithinCapacity: "what is held fits",
+        WithinCapacity: "usage is within capacity",
     }
     Quarantined, true: {
-        SetAside: "an operator froze it or its family with `sluice.dev/quarantine`; the message says why, and how to end that",
-        NotUnderstood: "spec or status is invalid, or the status has a later format than this version reads; the message says \
-                        what",
-        WritesRefused: "the API server refuses writes of the controller; the message says why",
+        SetAside: "an operator quarantined the object or its family with `sluice.dev/quarantine`; the message gives the reason and how to lift it",
+        NotUnderstood: "the spec or status is invalid, or the status has a newer schema version than the controller supports; see the message",
+        WritesRefused: "the API server rejects the controller's writes; see the message for the cause",
     }
     Quarantined, false: {
         Trusted: "no problem found",
     }
     Unguarded, true: {
-        PoliciesMissing: "an admission policy is not in force: pods may run without their slots, and users who may patch pods \
-                          or claims can change what Sluice stores on them",
-        CrdsOutdated: "the CustomResourceDefinitions are older than the controller; the message names the fields that the API \
-                       server drops or refuses",
+        PoliciesMissing: "an admission policy is not in effect: pods may run without their slots, and users who can patch pods or claims can change Sluice's state on them",
+        CrdsOutdated: "the CustomResourceDefinitions are older than the controller; the message lists the fields that the API server drops or rejects",
     }
     Unguarded, false: {
-        PoliciesPresent: "the admission policies are in force",
+        PoliciesPresent: "the admission policies are in effect",
     }
 }
 
 impl ConditionReason {
-    /// Returns the word in the API.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         self.explain().2
     }
 
-    /// Returns the condition that it is a reason of.
+    /// Returns the type of the condition that this reason belongs to.
     pub fn condition(self) -> ConditionType {
         self.explain().0
     }
 
-    /// Returns whether the condition then holds.
+    /// Returns whether the condition's status is `True` with this reason.
     pub fn holds(self) -> bool {
         self.explain().1
     }
 
-    /// Returns what it means, for people.
+    /// Returns a human-readable description.
     pub fn meaning(self) -> &'static str {
         self.explain().3
     }
@@ -153,7 +153,7 @@ mod tests {
         }
     }
 
-    /// The ledger may not depend on this module, so the test compares its source text.
+    /// The ledger cannot depend on this crate, so the test scans its source code.
     #[test]
     fn the_ledger_uses_these_words() {
         let ledger = include_str!("../../core/src/messages/conditions.rs");

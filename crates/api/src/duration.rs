@@ -1,42 +1,42 @@
-//! Durations as people write them in annotations: Gateway API's form (GEP-2257), as in `1h30m`.
+//! Parser for Gateway API durations (GEP-2257), such as `1h30m`.
 //!
-//! Up to four pairs of a number and a unit (`h`, `m`, `s`, `ms`), longer than 0s and at most
-//! [`MAX_DURATION`]. Parsing is total and reads a bounded number of characters. Tested here and by
-//! `tests/cases/annotations.yaml`.
+//! A duration is up to four pairs of a number and a unit (`h`, `m`, `s`, `ms`). It must be longer
+//! than 0s and at most [`MAX_DURATION`]. The parser never panics and reads a bounded number of
+//! characters. `tests/cases/annotations.yaml` has more test cases.
 
 use std::time::Duration;
 
-/// Longest duration that is understood: 365 days.
+/// The maximum duration: 365 days.
 pub const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The form as a regular expression (RE2); the bounds come on top of it.
+/// The syntax as an RE2 regular expression. It does not enforce the bounds.
 pub const DURATION_PATTERN: &str = "([0-9]{1,5}(h|m|s|ms)){1,4}";
 
 const MAX_PAIRS: usize = 4;
 const MAX_DIGITS: usize = 5;
 
-/// Why a text is no duration.
+/// An error from parsing a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadDuration {
-    /// A number alone.
+    /// A number has no unit.
     #[error("needs a unit, as in {number}s")]
     Unit {
-        /// The number.
+        /// The number without a unit.
         number: u64,
     },
-    /// Not in the form of a duration.
+    /// The syntax is invalid.
     #[error(
-        "write up to four numbers of at most five digits with their units h, m, s or ms, as in 1h30m"
+        "expected up to four numbers of at most five digits, each with a unit h, m, s or ms, such as 1h30m"
     )]
     Form,
-    /// Nothing, as in `0s`.
-    #[error("it must be longer than 0s")]
+    /// The duration is zero.
+    #[error("must be longer than 0s")]
     Zero,
-    /// Beyond [`MAX_DURATION`].
-    #[error("it may be at most 8760h (365 days)")]
+    /// The duration exceeds [`MAX_DURATION`].
+    #[error("must be at most 8760h (365 days)")]
     TooLong,
 }
 
-/// Reads a duration.
+/// Parses a duration.
 pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
     let mut rest = text;
     let mut total = Duration::ZERO;
@@ -58,7 +58,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
             return Err(BadDuration::Unit { number });
         }
         let (milliseconds, after) = unit(unit_on).ok_or(BadDuration::Form)?;
-        // Four times 99999 hours in milliseconds are far from overflowing.
+        // Cannot overflow: the sum is at most 4 * 99999 hours.
         total = total.saturating_add(Duration::from_millis(number.saturating_mul(milliseconds)));
         rest = after;
     }
@@ -72,7 +72,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
     }
 }
 
-/// Returns the length of the unit that the text begins with, in milliseconds, and what follows it.
+/// Parses a leading unit. Returns its length in milliseconds and the remaining input.
 fn unit(text: &str) -> Option<(u64, &str)> {
     const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
     UNITS

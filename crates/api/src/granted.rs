@@ -1,8 +1,9 @@
-//! What the controller writes on a pod: the attempt and, when it opens the gate, what was granted.
+//! The annotations that the controller writes on a pod: the attempt and the grant record.
 //!
-//! Once the gate is open, [`Granted`] replaces the request. So it is read as carefully as any other text that a tenant
-//! might have forged: the parser is total and bounded, and checks that kinds and amounts belong together. The guard
-//! policies decide who may write it. The ledger checks whether it agrees with the leases. Tested below.
+//! Once the gate is open, [`Granted`] replaces the request. A tenant might have forged it, so it is
+//! treated as untrusted input: the parser is bounded, never panics, and checks that each amount
+//! matches its kind. The guard policies control who can write it, and the ledger checks it against
+//! the leases.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,31 +16,33 @@ use crate::names::TIMED_OUT;
 use crate::request::{Amount, MAX_ENTRIES, MAX_WEIGHT, Mention, MentionKind};
 use crate::status::{LockMode, MAX_TOKEN, MAX_UID_LENGTH};
 
-/// Most bytes of [`super::names::GRANTED`] that are read. The longest request fits, with every name at its longest.
+/// The maximum size of [`super::names::GRANTED`] in bytes. The largest request fits, even with
+/// maximum-length names.
 pub const MAX_GRANTED_BYTES: usize = 128 * 1024;
-/// Most leases of one pod: all entries of both annotations.
+/// The maximum number of leases of one pod: every entry of the slots and locks annotations.
 pub const MAX_GRANTED_LEASES: usize = 2 * MAX_ENTRIES;
 
-/// Value of [`super::names::ATTEMPT`].
+/// The value of [`super::names::ATTEMPT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AttemptText {
-    /// How often the request was aborted. 0 without the annotation.
+    /// The number of times the request was aborted. 0 if the annotation is absent.
     Number(u32),
-    /// The request was given up for good.
+    /// The request timed out. This is final.
     TimedOut,
 }
 
-/// Value of [`super::names::GRANTED`].
+/// The value of [`super::names::GRANTED`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Granted {
     /// The attempt for which the gate was opened.
     pub attempt: u32,
-    /// What the pod holds, with several mentions of one limit merged. Empty if everything was ignored or disabled.
+    /// The pod's leases, with entries for the same limit merged. Empty if every entry was ignored
+    /// or disabled.
     pub leases: Vec<GrantedLease>,
 }
 
-/// One limit or lock that was granted.
+/// A granted limit or lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GrantedLease {
@@ -51,17 +54,17 @@ pub struct GrantedLease {
     pub key: String,
     /// UID of the object.
     pub uid: String,
-    /// How many slots; only for a limit.
+    /// Number of slots. Set only for a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slots: Option<u32>,
-    /// The mode; only for a lock.
+    /// Lock mode. Set only for a lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<LockMode>,
     /// Fencing token.
     pub token: i64,
 }
 
-/// Kind of an object, as its manifest says it.
+/// The Kubernetes `kind` of a granted object.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -72,29 +75,29 @@ pub enum GrantedKind {
     Lock,
 }
 
-/// Why an annotation is not what the controller writes.
+/// An error from parsing a controller-owned annotation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRecord {
-    /// Neither a number nor `timed-out`.
+    /// The attempt is neither a number nor `timed-out`.
     #[error("annotation sluice.dev/attempt is neither a whole number nor \"{TIMED_OUT}\"")]
     Attempt,
-    /// More than [`MAX_GRANTED_BYTES`].
+    /// The record exceeds [`MAX_GRANTED_BYTES`].
     #[error(
-        "annotation sluice.dev/granted has {length} bytes; at most {MAX_GRANTED_BYTES} are read"
+        "annotation sluice.dev/granted has {length} bytes; at most {MAX_GRANTED_BYTES} bytes are allowed"
     )]
     TooLong {
-        /// Its length in bytes.
+        /// The length in bytes.
         length: usize,
     },
-    /// Not JSON in the expected form.
-    #[error("annotation sluice.dev/granted is not of the form that the controller writes: {0}")]
+    /// The record is not JSON of the expected shape.
+    #[error("annotation sluice.dev/granted is malformed: {0}")]
     Form(String),
-    /// A lease that no controller would write.
-    #[error("lease {position} in annotation sluice.dev/granted has no legal {field}")]
+    /// A lease has an invalid field.
+    #[error("lease {position} in annotation sluice.dev/granted has an invalid {field}")]
     Lease {
-        /// Place of the lease, from 1.
+        /// The 1-based position of the lease.
         position: usize,
-        /// The field that is wrong.
+        /// The name of the invalid field.
         field: &'static str,
     },
 }
@@ -106,8 +109,8 @@ impl FromStr for AttemptText {
         if text == TIMED_OUT {
             return Ok(Self::TimedOut);
         }
-        // Only the form that the controller writes is valid, because the patch that opens the gate tests for exactly
-        // that text.
+        // Only the canonical form is valid, because the patch that opens the gate tests for that
+        // exact string.
         let number: u32 = text.parse().map_err(|_| BadRecord::Attempt)?;
         if number.to_string() == text {
             Ok(Self::Number(number))
@@ -127,7 +130,7 @@ impl fmt::Display for AttemptText {
 }
 
 impl Granted {
-    /// Reads the annotation.
+    /// Parses and validates the annotation.
     pub fn parse(text: &str) -> Result<Self, BadRecord> {
         if text.len() > MAX_GRANTED_BYTES {
             return Err(BadRecord::TooLong { length: text.len() });
@@ -148,15 +151,16 @@ impl Granted {
         Ok(granted)
     }
 
-    /// Returns the annotation's value.
+    /// Serializes the record as the annotation's value.
     pub fn render(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string(self)
     }
 
-    /// Returns the value of [`super::names::TOKENS`] or [`super::names::LOCK_TOKENS`] of a pod in this namespace, if
-    /// it holds anything of the kind.
+    /// Returns the value of [`super::names::TOKENS`] or [`super::names::LOCK_TOKENS`] for a pod in
+    /// `pod_namespace`, or `None` if the pod has no token of this kind.
     pub fn tokens(&self, kind: GrantedKind, pod_namespace: &str) -> Option<String> {
-        // Token 0: the limit was Disabled and did not count the pod, so there is nothing to fence with.
+        // Token 0 means that the limit was disabled and did not count the pod, so there is no
+        // fencing token.
         let of_kind = self
             .leases
             .iter()
@@ -172,8 +176,8 @@ impl Granted {
 }
 
 impl GrantedLease {
-    /// Returns the mention that a request would need to be granted this; fails with the name of the field that is
-    /// wrong.
+    /// Converts the lease to the equivalent request entry. The error is the name of the invalid
+    /// field.
     pub fn mention(&self) -> Result<Mention, &'static str> {
         let qualified = QualifiedKey::parse(&format!("{}/{}", self.namespace, self.key));
         let QualifiedKey { namespace, .. } = qualified.map_err(|_| "namespace or key")?;

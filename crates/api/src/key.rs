@@ -1,93 +1,93 @@
-//! Keys: how a limit or a lock is named in annotations, and which object serves a name.
+//! Keys: the names of limits and locks in annotations, and their mapping to object names.
 //!
-//! A [`Key`] is one or more segments joined by `:`, as in `gpu:worker-1`. The name of the one object that serves it has
-//! the same segments joined by `--`, as in `gpu--worker-1`. No segment contains `--`, so each form can be turned into
-//! the other, and no key is served by two objects. A [`QualifiedKey`] has a namespace before it, as in
-//! `licences/matlab`.
+//! A [`Key`] is one or more segments joined by `:`, such as `gpu:worker-1`. Its object name has the
+//! same segments joined by `--`, such as `gpu--worker-1`. No segment contains `--`, so the mapping
+//! is one-to-one. A [`QualifiedKey`] can have a namespace prefix, such as `licences/matlab`.
 //!
-//! Parsing is total, linear and bounded: any bytes give a key, or a sentence that names what is wrong. It never looks
-//! anything up. Tested by properties here and by `tests/cases/annotations.yaml`.
+//! Parsing is purely syntactic, takes linear time, is bounded and never panics.
+//! `tests/cases/annotations.yaml` has more test cases.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Longest name of an object, in characters. A key has the same limit, with each `:` counted twice.
+/// The maximum length of an object name. A key has the same limit, with each `:` counted twice.
 pub const MAX_NAME_LENGTH: usize = 253;
-/// Longest name of a namespace, in characters.
+/// The maximum length of a namespace name.
 pub const MAX_NAMESPACE_LENGTH: usize = 63;
-/// One segment of a key as a regular expression (RE2): letters and digits, with single `-` or `.` between them.
+/// An RE2 regular expression for one key segment: letters and digits, separated by a single `-` or
+/// `.`.
 pub const SEGMENT_PATTERN: &str = "[a-z0-9]+([-.][a-z0-9]+)*";
-/// Last segments that the key of a lock may not have, because in an annotation they are modes.
+/// Segments that cannot end a lock's key, because an annotation would parse them as modes.
 pub const LOCK_MODE_SEGMENTS: [&str; 2] = ["shared", "exclusive"];
 
-/// Most characters of a tenant's text that an error repeats.
+/// The maximum number of characters of untrusted input that an error quotes.
 const MAX_QUOTED: usize = 64;
 
-/// Name of a limit or lock: segments joined by `:`.
+/// The name of a limit or lock: segments joined by `:`.
 ///
-/// The text is canonical; every segment in it matches [`SEGMENT_PATTERN`].
+/// The string is canonical, and every segment matches [`SEGMENT_PATTERN`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(String);
 
-/// A key with the namespace it is looked up in; without one, that of the request.
+/// A key with an optional namespace, which defaults to that of the request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QualifiedKey {
-    /// Namespace before the `/`, if there is one.
+    /// The namespace before the `/`, if any.
     pub namespace: Option<String>,
-    /// The key itself.
+    /// The key within the namespace.
     pub key: Key,
 }
 
-/// Why a text is no key.
+/// An error from parsing a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadKey {
     /// A segment (or the whole key) is empty.
-    #[error("a segment of the key is empty: write letters and digits on both sides of each ':'")]
+    #[error("a segment of the key is empty: each ':' needs a letter or digit on both sides")]
     EmptySegment,
-    /// A character that no segment has.
+    /// The key contains an invalid character.
     #[error(
-        "{character:?} is not allowed: a key has a-z, 0-9, '-' and '.', and ':' between its segments"
+        "{character:?} is not allowed: a key may contain a-z, 0-9, '-' and '.', with ':' between segments"
     )]
     Character {
-        /// The first such character.
+        /// The first invalid character.
         character: char,
     },
-    /// `-` or `.` at an edge, or two of them in a row.
+    /// A segment starts or ends with `-` or `.`, or has two of them in a row.
     #[error(
-        "segment {segment} is not allowed: each '-' or '.' stands between two letters or digits \
-         (\"--\" stands for ':' in object names)"
+        "segment {segment} is not allowed: each '-' or '.' must be between two letters or digits \
+         (\"--\" represents ':' in object names)"
     )]
     Punctuation {
         /// The segment, quoted.
         segment: String,
     },
-    /// The object that serves the key would have too long a name.
+    /// The key's object name would exceed [`MAX_NAME_LENGTH`].
     #[error(
-        "too long: its object's name may have {MAX_NAME_LENGTH} characters, and each ':' counts as two"
+        "too long: a key may have at most {MAX_NAME_LENGTH} characters, with each ':' counting as two"
     )]
     TooLong,
-    /// The part before `/` is no name of a namespace.
+    /// The part before `/` is not a valid namespace name.
     #[error(
-        "{namespace} is not a namespace: a-z, 0-9 and '-', a letter or digit at both ends, \
-         at most {MAX_NAMESPACE_LENGTH} characters"
+        "{namespace} is not a valid namespace: expected at most {MAX_NAMESPACE_LENGTH} characters a-z, 0-9 and '-', \
+         starting and ending with a letter or digit"
     )]
     Namespace {
         /// The part before `/`, quoted.
         namespace: String,
     },
-    /// A lock whose last segment would read as a mode.
+    /// The last segment of a lock's key would be parsed as a mode.
     #[error("a lock's last segment may not be \"shared\" or \"exclusive\": these are modes")]
     LockMode,
 }
 
 impl Key {
-    /// Reads a key; fails with the first thing that is wrong with it.
+    /// Parses a key, and returns the first error if it is invalid.
     pub fn parse(text: &str) -> Result<Self, BadKey> {
         Self::check(text)?;
         Ok(Self(text.to_owned()))
     }
 
-    /// Returns the key that the object of this name serves; fails if it can serve none.
+    /// Converts an object name to its key. Fails if no key maps to that name.
     pub fn from_object_name(name: &str) -> Result<Self, BadKey> {
         check_segments(name, "--")?;
         let text = name.replace("--", ":");
@@ -95,8 +95,9 @@ impl Key {
         Ok(Self(text))
     }
 
-    /// Returns the key that is most like a text: `db-writes` for `DB_writes`. Returns `None` where nothing of the text could be
-    /// part of a key.
+    /// Normalizes a string to the closest valid key, such as `DB_writes` to `db-writes`. Returns
+    /// `None` if the result is still invalid, for example because a segment has no usable
+    /// characters.
     pub fn like(text: &str) -> Option<Self> {
         let segment = |text: &str| {
             let mut segment = String::with_capacity(text.len());
@@ -114,7 +115,7 @@ impl Key {
         Self::parse(&segments.join(":")).ok()
     }
 
-    /// Returns the name of the one object that serves this key.
+    /// Returns the name of the object that this key refers to.
     pub fn object_name(&self) -> String {
         self.0.replace(':', "--")
     }
@@ -124,12 +125,13 @@ impl Key {
         &self.0
     }
 
-    /// Returns the segments, in order; there is at least one.
+    /// Returns the segments in order. There is always at least one.
     pub fn segments(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.0.split(':')
     }
 
-    /// Returns the key of a worker of this family; fails if the worker's name is no segment.
+    /// Returns the key of a worker in this family. Fails if `worker` is not a valid segment or the
+    /// result is too long.
     pub fn child(&self, worker: &str) -> Result<Self, BadKey> {
         check_segment(worker)?;
         let text = format!("{self}:{worker}");
@@ -137,13 +139,13 @@ impl Key {
         Ok(Self(text))
     }
 
-    /// Returns the family's key and the worker's name, if there is more than one segment.
+    /// Splits the key into the family's key and the worker's name, if it has more than one segment.
     pub fn split_last(&self) -> Option<(Self, &str)> {
         let (parent, worker) = self.0.rsplit_once(':')?;
         Some((Self(parent.to_owned()), worker))
     }
 
-    /// Fails if a lock may not have this key.
+    /// Checks that this key is valid for a lock.
     pub fn check_lock(&self) -> Result<(), BadKey> {
         match self.segments().next_back() {
             Some(last) if LOCK_MODE_SEGMENTS.contains(&last) => Err(BadKey::LockMode),
@@ -151,7 +153,7 @@ impl Key {
         }
     }
 
-    /// Fails as [`Key::parse`] does, and copies nothing.
+    /// Validates like [`Key::parse`], without copying the input.
     fn check(text: &str) -> Result<(), BadKey> {
         check_segments(text, ":")?;
         within_length(text)
@@ -173,14 +175,14 @@ impl FromStr for Key {
 }
 
 impl QualifiedKey {
-    /// Fails as [`QualifiedKey::parse`] does, and copies nothing.
+    /// Validates like [`QualifiedKey::parse`], without copying the input.
     #[doc(hidden)]
     pub fn check(text: &str) -> Result<(), BadKey> {
         let (_, key) = Self::split(text)?;
         Key::check(key)
     }
 
-    /// Reads `key` or `namespace/key`; fails with the first thing that is wrong with it.
+    /// Parses `key` or `namespace/key`, and returns the first error if it is invalid.
     pub fn parse(text: &str) -> Result<Self, BadKey> {
         let (namespace, key) = Self::split(text)?;
         Ok(Self {
@@ -189,7 +191,7 @@ impl QualifiedKey {
         })
     }
 
-    /// Splits a text into its namespace, which is checked, and its key, which is not.
+    /// Splits the input into a validated namespace and an unvalidated key.
     fn split(text: &str) -> Result<(Option<&str>, &str), BadKey> {
         let Some((namespace, key)) = text.split_once('/') else {
             return Ok((None, text));
@@ -216,7 +218,7 @@ impl FromStr for QualifiedKey {
     }
 }
 
-/// Quotes text of a tenant for a message: escaped, and cut to a length that a condition can hold.
+/// Quotes untrusted input for a message, escaped and truncated to fit in a condition.
 #[doc(hidden)]
 pub fn quoted(text: &str) -> String {
     let mut shown: String = text
@@ -237,7 +239,7 @@ fn check_segments(text: &str, separator: &str) -> Result<(), BadKey> {
     text.split(separator).try_for_each(check_segment)
 }
 
-/// Fails unless the text matches [`SEGMENT_PATTERN`].
+/// Checks that `segment` matches [`SEGMENT_PATTERN`].
 fn check_segment(segment: &str) -> Result<(), BadKey> {
     if segment.is_empty() {
         return Err(BadKey::EmptySegment);
@@ -260,7 +262,7 @@ fn check_segment(segment: &str) -> Result<(), BadKey> {
     }
 }
 
-/// Fails unless the text is a DNS label, as names of namespaces are.
+/// Checks that `namespace` is a DNS label.
 fn check_namespace(namespace: &str) -> Result<(), BadKey> {
     let bytes = namespace.as_bytes();
     let legal = |b: &u8| b.is_ascii_lowercase() || b.is_ascii_digit();
@@ -274,7 +276,7 @@ fn check_namespace(namespace: &str) -> Result<(), BadKey> {
     })
 }
 
-/// Fails if the object of this key would have too long a name.
+/// Checks that the key's object name fits in [`MAX_NAME_LENGTH`].
 fn within_length(text: &str) -> Result<(), BadKey> {
     let doubled = text.bytes().filter(|b| *b == b':').count();
     if text.len() + doubled > MAX_NAME_LENGTH {

@@ -1,20 +1,21 @@
-//! The API: what users write and what the controller keeps.
+//! The Kubernetes API of Sluice: custom resources, annotations and validation rules.
 //!
-//! - [`key`]: names of limits and locks, and which object serves one.
-//! - [`request`]: the grammar of a pod's annotations ([`duration`] is part of it); [`names`] has every
-//!   annotation, label, gate and finalizer.
-//! - [`granted`]: what the controller writes on a pod.
-//! - [`claim`]: the kind `SlotClaim`, the request of a process.
-//! - [`limit`], [`lock`], [`spec`], [`status`], [`conditions`]: the kinds `ConcurrencyLimit` and `Lock`.
-//! - [`rules`]: what the API server itself refuses, in CEL.
-//! - [`served`]: what the CRDs of a server lack.
-//! - `crds`, `reference` (feature `generate`): `crds/*.yaml` and `docs/api.md`, generated from the above.
+//! - [`key`]: the names of limits and locks, and their mapping to object names.
+//! - [`request`], [`duration`]: the grammar of a pod's request annotations.
+//! - [`names`]: every annotation, label, gate and finalizer.
+//! - [`granted`]: the annotations that the controller writes on a pod.
+//! - [`claim`]: the `SlotClaim` kind, through which a process requests slots.
+//! - [`limit`], [`lock`], [`spec`], [`status`], [`conditions`]: the `ConcurrencyLimit` and `Lock`
+//!   kinds.
+//! - [`rules`]: the CEL validation rules that the API server enforces.
+//! - [`served`]: detection of outdated CRDs.
+//! - `crds`, `reference` (feature `generate`): generators for `crds/*.yaml` and `docs/api.md`.
 //!
-//! Only data, grammars and words. Nothing here talks to a server, reads a clock or decides who gets a slot; the
-//! ledger does not use these types, the controller translates.
+//! This crate contains only data types and parsers. It does no I/O, reads no clock and makes no
+//! grant decisions. The ledger does not use these types; the controller converts between the two.
 //!
-//! Tested by unit tests and properties beside the code, by the table `tests/cases/annotations.yaml`, and
-//! against a real server by `tests/it/crds.rs`.
+//! In addition to the unit and property tests, `tests/cases/annotations.yaml` tests the grammar,
+//! and `tests/it/crds.rs` tests the CRDs against a real API server.
 
 pub mod claim;
 pub mod conditions;
@@ -70,7 +71,8 @@ pub fn all_crds() -> Vec<CustomResourceDefinition> {
     ]
 }
 
-/// An object of this kind may be created without a spec, because each field has a default.
+/// Defaults `spec` to `{}`, so that an object can be created without one. Every field of the spec
+/// must have a default.
 fn all_defaults(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let schema = version.schema.as_mut();

@@ -1,8 +1,8 @@
-//! `ConcurrencyLimit`: a number of slots, and who holds them.
+//! The `ConcurrencyLimit` kind: a counting semaphore and its holders.
 //!
-//! The doc comments of the fields are user documentation: they become the descriptions in
-//! `crds/concurrencylimits.yaml` and the rows of `docs/api.md`. Nothing here decides anything. Tested
-//! through the generated CRD (`crds.rs`) and against a real server (`tests/it/crds.rs`).
+//! The doc comments on the fields are user documentation: they become the descriptions in
+//! `crds/concurrencylimits.yaml` and `docs/api.md`. The generated CRD is tested in `crds.rs`, and
+//! against a real API server in `tests/it/crds.rs`.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +20,16 @@ use crate::status::ConcurrencyLimitStatus;
 
 pub use crate::spec::{Decay, MAX_WORKERS};
 
-/// `maxWorkers` where it is not given.
+/// The default `maxWorkers`.
 pub const DEFAULT_MAX_WORKERS: i32 = 100;
-/// `idleSeconds` where it is not given.
+/// The default `idleSeconds`.
 pub const DEFAULT_IDLE_SECONDS: i32 = 600;
-/// `slots` where it is not given, as `replicas` of a Deployment.
+/// The default `slots`, which matches the default `replicas` of a Deployment.
 pub const DEFAULT_SLOTS: i32 = 1;
-/// `reserveAfterSeconds` where it is not given.
+/// The default `reserveAfterSeconds`.
 pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
 
-/// Spec of a `ConcurrencyLimit`.
+/// Desired configuration of a `ConcurrencyLimit`.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -41,14 +41,14 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
     namespaced,
     status = "ConcurrencyLimitStatus",
     derive = "PartialEq",
-    doc = "A number of slots that pods share. A pod that asks for slots is scheduled when it has them. The limit `gpu--worker-1` is written `gpu:worker-1` in annotations.",
+    doc = "ConcurrencyLimit is a pool of slots shared by pods. A pod that requests slots is not scheduled until they are granted. Annotations refer to the limit `gpu--worker-1` as `gpu:worker-1`.",
     scale(
         spec_replicas_path = ".spec.slots",
         status_replicas_path = ".status.slots",
         label_selector_path = ".status.selector"
     ),
     printcolumn(name = "Slots", type_ = "integer", json_path = ".spec.slots"),
-    // The first of the two that a status has.
+    // Displays the first of these fields that is present.
     printcolumn(name = "In-Use", type_ = "integer", json_path = ".status['taken','inUse']"),
     printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
@@ -61,79 +61,83 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ConcurrencyLimitSpec {
-    /// Number of slots, by default 1. Lowering it never evicts running pods: nothing new is granted until they fit. Leave it
-    /// out of manifests if an autoscaler sets it.
+    /// Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until
+    /// usage is within the limit. Omit it from manifests if an autoscaler sets it.
     #[serde(default = "default_slots")]
     #[schemars(range(min = 0, max = MAX_SLOTS))]
     pub slots: i32,
-    /// `Active` (default) grants free slots. `Paused` grants nothing new, and holders keep their slots. `Disabled`
-    /// lets every pod start and counts no holders.
+    /// Operating mode. `Active` (default) grants free slots. `Paused` stops new grants; holders
+    /// keep their slots. `Disabled` lets every pod start and does not count holders.
     #[serde(default)]
     pub mode: Mode,
-    /// Gives each worker a separate limit with this number of slots.
+    /// If set, each worker gets a separate limit with `slots` slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_worker: Option<PerWorker>,
-    /// Among waiting pods of the same priority: with `Backfill` (default), a pod that fits may overtake one that does
-    /// not fit yet, until that one has waited `reserveAfterSeconds`. With `Strict`, no pod overtakes another.
+    /// Queueing policy among waiting pods of equal priority. With `Backfill` (default), a pod that
+    /// fits can overtake a blocked pod until that pod has waited `reserveAfterSeconds`. With
+    /// `Strict`, no pod overtakes another.
     #[serde(default)]
     pub order: Order,
-    /// With `order: Backfill`: seconds after which a blocked pod can no longer be overtaken, and free slots are kept for
-    /// it.
+    /// Seconds after which a blocked pod can no longer be overtaken and free slots are reserved for
+    /// it. Applies only to `order: Backfill`.
     #[serde(default = "default_reserve_after_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub reserve_after_seconds: i32,
-    /// Among waiting pods of the same priority: with `FirstCome` (default), the one that was created first is next. With `Fair`, it
-    /// is one of the namespace that holds the fewest slots.
+    /// Fairness policy among waiting pods of equal priority. With `FirstCome` (default), the oldest
+    /// pod is next. With `Fair`, the next pod is from the namespace that holds the fewest slots.
     #[serde(default)]
     pub sharing: Sharing,
-    /// Namespaces whose pods may take slots. By default only the namespace of the limit.
+    /// Namespaces whose pods can use this limit. Defaults to the limit's namespace only.
     #[serde(default)]
     pub allowed_namespaces: AllowedNamespaces,
-    /// When the end of a pod cannot be confirmed, because it was deleted by force or its node is lost: `Presumed`
-    /// (default) releases its slots after `settleSeconds`, `Confirmed` keeps them until the end is confirmed or an
-    /// operator releases them.
+    /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
+    /// node is lost. `Presumed` (default) releases its slots after `settleSeconds`. `Confirmed`
+    /// retains them until termination is confirmed or an operator releases them.
     #[serde(default)]
     pub release_policy: ReleasePolicy,
-    /// With `releasePolicy: Presumed`: seconds until the slots are released.
+    /// Seconds to wait before releasing the slots of a pod whose termination is unconfirmed.
+    /// Applies only to `releasePolicy: Presumed`.
     #[serde(default = "default_settle_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
-    /// Makes this a rate limit: this many slots come back in this many seconds. Slots that are held start to come back
-    /// after their release.
+    /// Refill rate. If set, this is a rate limit. Held slots start to refill after they are
+    /// released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decay: Option<Decay>,
-    /// Most slots that the pods and claims of one namespace may hold together. By default all of them.
+    /// Maximum number of slots that the pods and claims of one namespace can hold in total.
+    /// Defaults to all slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_SLOTS))]
     pub max_slots_per_namespace: Option<i32>,
-    /// Longest time in seconds that the grant of a claim lasts without a renewal. A claim may ask for less. By default a
-    /// claim gets 60, and may ask for up to 3600.
+    /// Maximum number of seconds that a claim's grant lasts without a renewal. A claim can request
+    /// less. By default, a claim gets 60 and can request up to 3600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_LEASE_DURATION_SECONDS, max = MAX_SECONDS))]
     pub lease_duration_seconds: Option<i32>,
-    /// Seconds that slots stay taken after the lease of a claim has expired, so that late requests of its holder can arrive.
+    /// Seconds that slots remain in use after a claim's lease expires, so that the holder's
+    /// in-flight requests can complete.
     #[serde(default)]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub lock_delay_seconds: i32,
 }
 
-/// How a family finds its workers and treats them.
+/// Configuration of the per-worker limits of a family.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PerWorker {
-    /// Label of the pod whose value is the worker's name. A pod without it waits.
+    /// Pod label whose value is the worker's name. A pod without this label keeps waiting.
     #[serde(default = "default_pod_label")]
     #[schemars(length(min = 1, max = 317))]
     pub pod_label: String,
-    /// Number of slots for single workers, by name, instead of `spec.slots`.
+    /// Number of slots for individual workers, by worker name. Overrides `spec.slots`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "overrides_schema")]
     pub overrides: BTreeMap<String, i32>,
-    /// Largest number of workers. Pods of further workers wait.
+    /// Maximum number of workers. Pods of additional workers keep waiting.
     #[serde(default = "default_max_workers")]
     #[schemars(range(min = 1, max = MAX_WORKERS))]
     pub max_workers: i32,
-    /// Seconds without holders and waiting pods after which the limit of a worker is deleted.
+    /// Seconds without holders or waiting pods after which a worker's limit is deleted.
     #[serde(default = "default_idle_seconds")]
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub idle_seconds: i32,
@@ -151,7 +155,7 @@ impl Default for PerWorker {
 }
 
 impl ConcurrencyLimitSpec {
-    /// Returns the spec of a limit with this many slots and all defaults.
+    /// Returns a spec with the given number of slots and defaults for all other fields.
     pub fn with_slots(slots: i32) -> Self {
         Self {
             slots,
@@ -191,7 +195,7 @@ fn default_idle_seconds() -> i32 {
     DEFAULT_IDLE_SECONDS
 }
 
-/// The derive has no attribute for the bounds of a map's values.
+/// Returns the schema of `overrides`. The derive macro has no attribute for bounds on map values.
 fn overrides_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",

@@ -1,8 +1,8 @@
-//! `Lock`: held by one alone, or shared by many.
+//! The `Lock` kind: a readers-writer lock.
 //!
-//! The doc comments of the fields are user documentation: they become the descriptions in
-//! `crds/locks.yaml` and the rows of `docs/api.md`. Nothing here decides anything. Tested through the
-//! generated CRD (`crds.rs`) and against a real server (`tests/it/crds.rs`).
+//! The doc comments on the fields are user documentation: they become the descriptions in
+//! `crds/locks.yaml` and `docs/api.md`. The generated CRD is tested in `crds.rs`, and against a
+//! real API server in `tests/it/crds.rs`.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ use crate::spec::{
 };
 use crate::status::LockStatus;
 
-/// Spec of a `Lock`.
+/// Desired configuration of a `Lock`.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
     group = "sluice.dev",
@@ -27,7 +27,7 @@ use crate::status::LockStatus;
     namespaced,
     status = "LockStatus",
     derive = "PartialEq",
-    doc = "A lock that one pod holds exclusively, or several pods share. The lock `tag--etl` is written `tag:etl` in annotations.",
+    doc = "Lock is a lock that one pod holds exclusively or several pods share. Annotations refer to the lock `tag--etl` as `tag:etl`.",
     printcolumn(name = "In-Use", type_ = "integer", json_path = ".status.inUse"),
     printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
@@ -40,32 +40,34 @@ use crate::status::LockStatus;
 )]
 #[serde(rename_all = "camelCase", default)]
 pub struct LockSpec {
-    /// `Active` (default) grants free slots. `Paused` grants nothing new, and holders keep their slots. `Disabled`
-    /// lets every pod start and counts no holders.
+    /// Operating mode. `Active` (default) grants the lock when it is available. `Paused` stops new
+    /// grants; holders keep the lock. `Disabled` lets every pod start and does not count holders.
     pub mode: Mode,
-    /// Among waiting pods of the same priority: with `Backfill` (default), a pod may overtake a blocked one. With
-    /// `Strict`, no pod does. In both, shared requests wait behind an earlier exclusive one.
+    /// Queueing policy among waiting pods of equal priority. With `Backfill` (default), a pod can
+    /// overtake a blocked pod. With `Strict`, no pod overtakes another. In both cases, shared
+    /// requests wait behind an earlier exclusive request.
     pub order: Order,
-    /// Namespaces whose pods may take the lock. By default only its own namespace.
+    /// Namespaces whose pods can use this lock. Defaults to the lock's namespace only.
     pub allowed_namespaces: AllowedNamespaces,
-    /// When the end of a pod cannot be confirmed, because it was deleted by force or its node is lost: `Presumed`
-    /// (default) releases the lock after `settleSeconds`, `Confirmed` keeps it until the end is confirmed or an operator
-    /// releases it.
+    /// Policy for a pod whose termination cannot be confirmed because it was force-deleted or its
+    /// node is lost. `Presumed` (default) releases the lock after `settleSeconds`. `Confirmed`
+    /// retains it until termination is confirmed or an operator releases it.
     pub release_policy: ReleasePolicy,
-    /// With `releasePolicy: Presumed`: seconds until the lock is released.
+    /// Seconds to wait before releasing the lock of a pod whose termination is unconfirmed. Applies
+    /// only to `releasePolicy: Presumed`.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub settle_seconds: i32,
-    /// Longest time in seconds that the grant of a claim lasts without a renewal. A claim may ask for less. By default a
-    /// claim gets 60, and may ask for up to 3600.
+    /// Maximum number of seconds that a claim's grant lasts without a renewal. A claim can request
+    /// less. By default, a claim gets 60 and can request up to 3600.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = MIN_LEASE_DURATION_SECONDS, max = MAX_SECONDS))]
     pub lease_duration_seconds: Option<i32>,
-    /// Seconds that the lock stays taken after the lease of a claim has expired, so that late requests of its holder can
-    /// arrive.
+    /// Seconds that the lock remains held after a claim's lease expires, so that the holder's
+    /// in-flight requests can complete.
     #[schemars(range(min = 0, max = MAX_SECONDS))]
     pub lock_delay_seconds: i32,
-    /// The controller deletes the lock when nothing has held it or waited for it for this many seconds. For locks that
-    /// programs create as they need them. By default a lock is never deleted.
+    /// Seconds without holders or waiting requests after which the controller deletes the lock.
+    /// Intended for locks that clients create on demand. By default, a lock is never deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_SECONDS))]
     pub idle_seconds: Option<i32>,

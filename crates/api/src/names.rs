@@ -1,107 +1,116 @@
-//! Every name that Sluice reads or writes on objects of others: annotations, labels, the gate, the finalizer.
+//! Names of the annotations, labels, gate and finalizer that Sluice reads or writes.
 //!
-//! All of them are in one place, so that a search for a text from a manifest ends here. This file never parses values
-//! ([`super::request`] does) and has no behaviour; the tests check that each name is valid.
+//! They are all defined here, so that searching for a string from a manifest leads to this file.
+//! The values are parsed in [`super::request`].
 
-/// API group of all kinds of Sluice.
+/// The API group of Sluice's kinds.
 pub const GROUP: &str = "sluice.dev";
-/// Version of the API that this program speaks.
+/// The API version that this crate implements.
 pub const VERSION: &str = "v1alpha1";
-/// `apiVersion` of all kinds of Sluice.
+/// The `apiVersion` of Sluice's kinds.
 pub const API_VERSION: &str = "sluice.dev/v1alpha1";
-/// Prefix of every annotation, label, gate and finalizer of Sluice.
+/// The prefix of Sluice's annotations, labels, gate and finalizer.
 pub const PREFIX: &str = "sluice.dev/";
 
 // === written by users, on pods ===
 
-/// Annotation: the limits a pod needs and how many slots of each, as in `gpu=1, licences/matlab=2`.
+/// Annotation: the limits that a pod needs and the number of slots of each, such as
+/// `gpu=1, licences/matlab=2`.
 pub const SLOTS: &str = "sluice.dev/slots";
-/// Annotation: the locks a pod needs, as in `deploy-db, schema:shared`.
+/// Annotation: the locks that a pod needs, such as `deploy-db, schema:shared`.
 pub const LOCKS: &str = "sluice.dev/locks";
-/// Annotation: how long a pod may wait, as in `10m`.
+/// Annotation: the maximum time to wait, such as `10m`.
 pub const TIMEOUT: &str = "sluice.dev/timeout";
-/// Annotation: what happens when the time is over, `Wait` (default) or `Fail`.
+/// Annotation: the action on timeout, `Wait` (default) or `Fail`.
 pub const ON_TIMEOUT: &str = "sluice.dev/on-timeout";
-/// Annotation: place in the queue, in place of the value of the pod's PriorityClass.
+/// Annotation: the queue priority, overriding the value of the pod's PriorityClass.
 pub const PRIORITY: &str = "sluice.dev/priority";
-/// Annotation: what a limit or lock that does not exist means, `Wait` (default) or `Ignore`.
+/// Annotation: the action if a limit or lock does not exist, `Wait` (default) or `Ignore`.
 pub const IF_MISSING: &str = "sluice.dev/if-missing";
-/// Annotation: a name; of the requests in the namespace with the same name, only the newest waits.
+/// Annotation: a group name. Among requests in a namespace with the same name, only the newest
+/// keeps waiting.
 pub const ONLY_LATEST: &str = "sluice.dev/only-latest";
-/// Label: worker of a family; the default of `spec.perWorker.podLabel`.
+/// Label: the worker of a family. This is the default `spec.perWorker.podLabel`.
 pub const WORKER: &str = "sluice.dev/worker";
-/// Annotation: limits with `decay` that a pod takes from once, as in `api=3`.
+/// Annotation: the limits with `decay` that a pod consumes slots of once, such as `api=3`.
 pub const RATE_LIMITS: &str = "sluice.dev/rate-limits";
-/// Annotation: reserved for requests of several pods; nothing reads it yet.
+/// Annotation: reserved for multi-pod requests; not used yet.
 pub const REQUEST_GROUP: &str = "sluice.dev/group";
 
 // === written at admission, on pods ===
 
-/// Scheduling gate that holds a pod until its leases are durable.
+/// The scheduling gate that blocks a pod until its leases are durable.
 pub const GATE: &str = "sluice.dev/slots";
-/// Label by which the controller watches pods; its value is [`MANAGED_VALUE`].
+/// Label: selects the pods that the controller watches. Its value is [`MANAGED_VALUE`].
 pub const MANAGED: &str = "sluice.dev/managed";
-/// The one value of the label [`MANAGED`].
+/// The only value of the [`MANAGED`] label.
 pub const MANAGED_VALUE: &str = "true";
 
 // === written by the controller, on pods ===
 
-/// Annotation: number of the attempt (absent is 0) or [`TIMED_OUT`].
+/// Annotation: the attempt number (0 if absent), or [`TIMED_OUT`].
 pub const ATTEMPT: &str = "sluice.dev/attempt";
-/// Value of [`ATTEMPT`] of a request that was given up for good.
+/// The final value of [`ATTEMPT`] for a request that timed out.
 pub const TIMED_OUT: &str = "timed-out";
-/// Annotation: what was granted, as JSON. Once the gate is open, it replaces the request.
+/// Annotation: the grant record as JSON. Once the gate is open, it replaces the request.
 pub const GRANTED: &str = "sluice.dev/granted";
-/// Annotation: fencing tokens of limits for the downward API, as in `gpu=42`.
+/// Annotation: the fencing tokens of limits for the downward API, such as `gpu=42`.
 pub const TOKENS: &str = "sluice.dev/tokens";
-/// Annotation: fencing tokens of locks for the downward API, as in `deploy-db=7`.
+/// Annotation: the fencing tokens of locks for the downward API, such as `deploy-db=7`.
 pub const LOCK_TOKENS: &str = "sluice.dev/lock-tokens";
 /// Finalizer of pods that hold slots of a limit with `releasePolicy: Confirmed`.
 pub const FINALIZER: &str = "sluice.dev/confirm-end";
-/// Annotation of a pod with [`FINALIZER`]: who confirms its end, also while no controller runs.
+/// Annotation on a pod with [`FINALIZER`]: the component that confirms its termination, even if no
+/// controller is running.
 pub const CONFIRMED_BY: &str = "sluice.dev/confirmed-by";
-/// Value of [`CONFIRMED_BY`]: the API server removes the finalizer when the kubelet has reported the end.
+/// Value of [`CONFIRMED_BY`]: the API server removes the finalizer when the kubelet reports
+/// termination.
 pub const KUBELET: &str = "kubelet";
 
 // === on limits and locks ===
 
-/// Annotation, written by operators: UIDs of holders, separated by commas, whose leases are to be freed without proof.
+/// Annotation set by operators: comma-separated UIDs of holders to release without confirming their
+/// termination.
 pub const RELEASE: &str = "sluice.dev/release";
-/// Annotation, written by operators: the reason why this limit or lock is frozen. The controller grants nothing until it is
-/// removed, and then counts the running holders again.
+/// Annotation set by operators: the reason for quarantining a limit or lock. The controller grants
+/// nothing until it is removed, and then recounts the running holders.
 pub const QUARANTINE: &str = "sluice.dev/quarantine";
-/// Annotation of a limit, written by `sluice report`: how many slots are used outside Sluice, and when they were counted, as in
-/// `18 2026-12-23T19:30:00Z`.
+/// Annotation set on a limit by `sluice report`: the number of slots used outside Sluice and the
+/// time of the count, such as `18 2026-12-23T19:30:00Z`.
 pub const OUTSIDE: &str = "sluice.dev/outside";
-/// Annotation, written by the controller on a worker's limit: generation of the family it was made from.
+/// Annotation set on a worker's limit by the controller: the generation of the family that it was
+/// created from.
 pub const PARENT_GENERATION: &str = "sluice.dev/parent-generation";
 
-/// Annotation, written by the controller on a worker's limit: the slots that its family gives this worker. If the limit has
-/// another number, a user has set that.
+/// Annotation set on a worker's limit by the controller: the number of slots that the family
+/// assigns to the worker. If `spec.slots` differs, a user has changed it.
 pub const PARENT_SLOTS: &str = "sluice.dev/parent-slots";
 
 // === on claims ===
 
-/// Label: id of the session that created a claim or took it over; a process watches its own claims by it.
+/// Label: the ID of the session that created or took over a claim. A process watches its claims by
+/// this label.
 pub const SESSION: &str = "sluice.dev/session";
-/// Label: UID of the pod that a claim lives as long as; a restarted container finds its former claims by it.
+/// Label: the UID of the pod that a claim is bound to. A restarted container finds its previous
+/// claims by this label.
 pub const POD_UID: &str = "sluice.dev/pod-uid";
 
-// === of others ===
+// === defined by other projects ===
 
 /// Label of the Jobs that Kueue suspends and resumes.
 pub const KUEUE_QUEUE: &str = "kueue.x-k8s.io/queue-name";
 
-// === who we are ===
+// === identity and authorization ===
 
 /// Field manager of every write.
 pub const FIELD_MANAGER: &str = "sluice";
 /// Reporting controller of every event.
 pub const REPORTER: &str = "sluice.dev/controller";
-/// Verb on `concurrencylimits` that lets a person remove the gate by hand.
+/// The RBAC verb on `concurrencylimits` that allows a user to remove the gate manually.
 pub const BYPASS_VERB: &str = "bypass";
 
-/// Annotations that make up the request of a pod: its user may write them, and edit them while the pod is gated.
+/// Annotations that make up a pod's request. Users can set them, and edit them while the pod is
+/// gated.
 pub const REQUEST_ANNOTATIONS: [&str; 8] = [
     SLOTS,
     LOCKS,
@@ -113,7 +122,7 @@ pub const REQUEST_ANNOTATIONS: [&str; 8] = [
     ONLY_LATEST,
 ];
 
-/// Annotations that ask for something; a pod with any of them waits behind our gate.
+/// Annotations that request slots or locks. A pod with any of them is gated.
 pub const ASKING_ANNOTATIONS: [&str; 3] = [SLOTS, LOCKS, RATE_LIMITS];
 
 /// Annotations that determine what is granted. Editing one on a waiting pod or Job raises its

@@ -1,12 +1,11 @@
-//! The request of a pod: what its annotations ask for.
+//! Parser for a pod's request annotations.
 //!
-//! [`parse`] is the grammar of the annotations that users write ([`names::REQUEST_ANNOTATIONS`]). It is total, linear
-//! and bounded: any map gives a request, nothing, or one sentence that names the annotation and the bad entry. It never
-//! looks a limit up, and knows nothing of pods. It never merges mentions of one limit, because only the UID shows
-//! whether two names mean the same limit.
+//! [`parse`] defines the grammar of [`names::REQUEST_ANNOTATIONS`]. It takes linear time, is
+//! bounded and never panics, and its errors name the annotation and the invalid entry. It is purely
+//! syntactic. In particular, it does not merge entries for the same limit, because only the UID
+//! shows whether two names refer to the same object.
 //!
-//! `tests/cases/annotations.yaml` is the table of cases; the admission policy is tested with the same
-//! one. Properties are below.
+//! `tests/cases/annotations.yaml` is run against both this parser and the admission policy.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,61 +19,64 @@ mod problem;
 
 pub use problem::{BadAnnotation, Problem};
 
-/// Most bytes of one annotation that are read; longer ones are refused.
+/// The maximum size of one annotation in bytes.
 pub const MAX_ANNOTATION_BYTES: usize = 4096;
-/// Most entries of one annotation.
+/// The maximum number of entries in one annotation.
 pub const MAX_ENTRIES: usize = 64;
-/// Prefix that may stand before the name of a limit. So a limit in another namespace called `climit` cannot be named.
+/// An optional kind prefix for a limit's name. As a result, a limit in another namespace called
+/// `climit` cannot be referenced.
 const LIMIT_PREFIX: &str = "climit/";
-/// The same for the name of a lock.
+/// Like [`LIMIT_PREFIX`], for a lock.
 const LOCK_PREFIX: &str = "lock/";
-/// Longest name in [`names::ONLY_LATEST`], in characters.
+/// The maximum length of a [`names::ONLY_LATEST`] value.
 pub const MAX_ONLY_LATEST_LENGTH: usize = 63;
-/// Most slots that one entry may ask for.
+/// The maximum number of slots that one entry can request.
 pub const MAX_WEIGHT: u32 = 1_000_000;
 
-/// What a pod asks for: either all of it is granted, or nothing.
+/// A pod's request, which is granted atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestSpec {
-    /// Limits, locks and rates as written, in this order; at least one, possibly several of one object.
+    /// The limits, locks and rate limits as written, in that order. Never empty; several entries
+    /// can refer to the same object.
     pub mentions: Vec<Mention>,
-    /// What happens if a limit or lock does not exist.
+    /// The action if a limit or lock does not exist.
     pub if_missing: IfMissing,
-    /// How long the pod may wait. Without it, the pod waits without a limit.
+    /// The maximum time to wait. If `None`, the pod waits indefinitely.
     pub timeout: Option<Duration>,
-    /// What happens after the timeout.
+    /// The action on timeout.
     pub on_timeout: OnTimeout,
-    /// Place in the queue that the user asks for. Higher priorities go first.
+    /// The requested queue priority. Higher priorities go first.
     pub priority: Option<i32>,
-    /// Of the requests of its namespace with this name, only the newest waits.
+    /// A group name. Among requests in the namespace with the same name, only the newest keeps
+    /// waiting.
     pub only_latest: Option<String>,
 }
 
-/// One entry of an annotation.
+/// One entry of a request annotation: a reference to a limit or lock, with an amount.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mention {
-    /// Namespace before the `/`. Without one, it is the namespace of the pod.
+    /// The namespace before the `/`. If `None`, the pod's namespace is used.
     pub namespace: Option<String>,
     /// Name of the limit or lock.
     pub key: Key,
-    /// How much of the object. This also shows whether the object is a limit or a lock.
+    /// The requested amount, which also determines whether the object is a limit or a lock.
     pub amount: Amount,
 }
 
-/// How much of a limit or lock.
+/// The requested number of slots or lock mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Amount {
     /// Slots of a limit, 1 to [`MAX_WEIGHT`].
     Slots(u32),
-    /// Slots of a limit with `decay`, 1 to [`MAX_WEIGHT`]. They are taken once and never held.
+    /// Slots of a limit with `decay`, 1 to [`MAX_WEIGHT`]. They are consumed once and never held.
     Rate(u32),
-    /// A lock, together with other shared holders.
+    /// A lock in shared mode.
     Shared,
-    /// A lock alone.
+    /// A lock in exclusive mode.
     Exclusive,
 }
 
-/// Kind of the object that a mention names.
+/// The kind of object that a [`Mention`] refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum MentionKind {
     /// A `ConcurrencyLimit`.
@@ -83,27 +85,27 @@ pub enum MentionKind {
     Lock,
 }
 
-/// What happens if a limit or lock does not exist.
+/// The action if a limit or lock does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum IfMissing {
-    /// The pod waits until it exists.
+    /// The pod waits until the object is created.
     #[default]
     Wait,
-    /// The mention is left out.
+    /// The entry is ignored.
     Ignore,
 }
 
-/// What happens when a pod has waited for its timeout.
+/// The action when a pod's timeout expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum OnTimeout {
-    /// The controller writes an event, and the pod goes on waiting.
+    /// The controller emits an event, and the pod keeps waiting.
     #[default]
     Wait,
-    /// The phase of the pod becomes Failed.
+    /// The controller sets the pod's phase to `Failed`.
     Fail,
 }
 
-/// Reads the request of a pod with these annotations: `None` if it names no limit and no lock.
+/// Parses a pod's annotations. Returns `None` if they request no limit or lock.
 pub fn parse(annotations: &BTreeMap<String, String>) -> Result<Option<RequestSpec>, BadAnnotation> {
     let mut mentions = read(annotations, names::SLOTS, parse_slots)?.unwrap_or_default();
     mentions.extend(read(annotations, names::LOCKS, parse_locks)?.unwrap_or_default());
@@ -125,7 +127,7 @@ pub fn parse(annotations: &BTreeMap<String, String>) -> Result<Option<RequestSpe
 }
 
 impl Mention {
-    /// Returns which kind of object it names.
+    /// Returns the kind of object that this entry refers to.
     pub fn kind(&self) -> MentionKind {
         match self.amount {
             Amount::Slots(_) | Amount::Rate(_) => MentionKind::Limit,
@@ -147,7 +149,7 @@ impl fmt::Display for Mention {
     }
 }
 
-/// Reads one annotation, if it is there and not too long.
+/// Checks the size of one annotation and parses it, if it is present.
 fn read<T>(
     annotations: &BTreeMap<String, String>,
     annotation: &'static str,
@@ -173,8 +175,8 @@ fn parse_slots(value: &str) -> Result<Vec<Mention>, Problem> {
     parse_limits(value, Amount::Slots)
 }
 
-/// Reads the limits to take from for a rate. Compares the names only as they are written; the controller finds out
-/// whether two different names mean the same limit.
+/// Parses the rate limit entries, and rejects limits that are also in `others`. Names are compared
+/// as written; the controller detects different names for the same limit.
 fn parse_rates(value: &str, others: &[Mention]) -> Result<Vec<Mention>, Problem> {
     let rates = parse_limits(value, Amount::Rate)?;
     for (rate, entry) in rates.iter().zip(value.split(',')) {
@@ -246,13 +248,14 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
     })
 }
 
-/// Reads the key of an entry. The kind may stand before it, as commands print it: `lock/deploy` is `deploy`.
+/// Parses an entry's key, which can have the kind prefix that the CLI prints: `lock/deploy` is the
+/// same as `deploy`.
 fn named(name: &str, kind: &str) -> Result<QualifiedKey, BadKey> {
     let bare = name.strip_prefix(kind).filter(|rest| !rest.contains('/'));
     QualifiedKey::parse(bare.unwrap_or(name))
 }
 
-/// Splits at commas, trims white space, and reads each entry.
+/// Splits `value` at commas, trims whitespace and parses each entry.
 fn entries(
     value: &str,
     what: &'static str,
@@ -298,7 +301,8 @@ fn parse_if_missing(value: &str) -> Result<IfMissing, Problem> {
     }
 }
 
-/// Reads the name of [`names::ONLY_LATEST`], as annotations, claims and commands have it: one segment of a key.
+/// Parses a [`names::ONLY_LATEST`] value, which is one key segment. Claims and the CLI use the same
+/// syntax.
 pub fn parse_only_latest(value: &str) -> Result<String, Problem> {
     let key = Key::parse(value).ok();
     let is_name = key.is_some_and(|key| key.segments().count() == 1);

@@ -1,10 +1,10 @@
-//! The table of annotation cases, and properties of the parser.
+//! Table-driven and property tests of the annotation parser.
 
 use super::*;
 use proptest::prelude::*;
 use serde::Deserialize;
 
-/// A row of `tests/cases/annotations.yaml`; that file says what each field means.
+/// A row of `tests/cases/annotations.yaml`, which documents the fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Case {
@@ -35,16 +35,16 @@ fn annotations(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Parses one annotation, together with a valid request if the annotation makes none itself.
+/// Parses one annotation, adding a valid `slots` annotation unless it is `slots` or `locks`.
 fn parse_one(annotation: &str, value: &str) -> Result<RequestSpec, BadAnnotation> {
     let mut all = annotations(&[(annotation, value)]);
     if ![names::SLOTS, names::LOCKS].contains(&annotation) {
         all.insert(names::SLOTS.to_owned(), "gpu".to_owned());
     }
-    parse(&all).map(|spec| spec.expect("it names something"))
+    parse(&all).map(|spec| spec.expect("a non-empty request"))
 }
 
-/// Writes what was read from one annotation, in the form that the table uses.
+/// Formats the parsed value of one annotation in the table's canonical form.
 fn canonical(annotation: &str, spec: &RequestSpec) -> String {
     match annotation {
         names::SLOTS | names::LOCKS | names::RATE_LIMITS => {
@@ -58,14 +58,14 @@ fn canonical(annotation: &str, spec: &RequestSpec) -> String {
         names::IF_MISSING => format!("{:?}", spec.if_missing),
         names::ONLY_LATEST => spec.only_latest.clone().expect("a name"),
         names::PRIORITY => spec.priority.expect("a priority").to_string(),
-        other => panic!("the table names {other}, which is no annotation of a request"),
+        other => panic!("{other} in the table is not a request annotation"),
     }
 }
 
 #[test]
 fn the_table_of_cases() {
     let table = include_str!("../../../tests/cases/annotations.yaml");
-    let cases: Vec<Case> = serde_yaml::from_str(table).expect("the table has the form it says");
+    let cases: Vec<Case> = serde_yaml::from_str(table).expect("a well-formed table");
     assert!(
         cases.len() >= 80,
         "the table shrank to {} cases",
@@ -77,7 +77,7 @@ fn the_table_of_cases() {
         let read = parse_one(&case.annotation, &value);
         match (&case.ok, &case.error) {
             (Some(expected), None) => {
-                let spec = read.unwrap_or_else(|error| panic!("{case:?} was refused: {error}"));
+                let spec = read.unwrap_or_else(|error| panic!("{case:?} was rejected: {error}"));
                 assert_eq!(&canonical(&case.annotation, &spec), expected, "{case:?}");
             }
             (None, Some(part)) => {
@@ -85,19 +85,25 @@ fn the_table_of_cases() {
                     .err()
                     .unwrap_or_else(|| panic!("{case:?} was accepted"))
                     .to_string();
-                assert!(error.contains(part.as_str()), "{case:?} says: {error}");
+                assert!(
+                    error.contains(part.as_str()),
+                    "{case:?} has an unexpected error: {error}"
+                );
                 assert!(
                     error.contains(&case.annotation),
                     "{case:?} does not name the annotation: {error}"
                 );
-                assert!(error.len() < 1000, "{case:?} says too much: {error}");
+                assert!(
+                    error.len() < 1000,
+                    "{case:?} has an overlong error: {error}"
+                );
             }
             _ => panic!("{case:?} needs either ok or error"),
         }
         seen.insert((case.annotation.clone(), case.ok.is_some()));
         assert!(
             case.policy || case.error.is_some(),
-            "only refused cases may be kept from the policy: {case:?}"
+            "only rejected cases may skip the policy: {case:?}"
         );
     }
     for annotation in names::REQUEST_ANNOTATIONS {
@@ -149,7 +155,7 @@ fn the_largest_annotation_that_the_server_allows_is_refused() {
         .to_string();
     assert_eq!(
         error,
-        "annotation sluice.dev/slots: has 262144 bytes; at most 4096 are read"
+        "annotation sluice.dev/slots: has 262144 bytes; at most 4096 bytes are allowed"
     );
 }
 

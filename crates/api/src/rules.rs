@@ -1,34 +1,38 @@
-//! The rules that the API server itself enforces, in CEL, each with the sentence it stands for.
+//! CEL validation rules that the API server enforces on the CRDs.
 //!
-//! The server checks them on every write of the object and of its status. So no bug of ours, no second controller and
-//! no edit by hand can store an over-commit: the server refuses the write with the rule's message. Every field of the
-//! status that they read has a default in the schema, so every status has it. A rule with `oldSelf` is not checked at
-//! creation, when the server drops the status anyway.
+//! The server evaluates them on every write to an object or its status, so neither a controller
+//! bug, a second controller nor a manual edit can store an over-commit. Every status field that the
+//! rules read has a schema default and is therefore always present. Rules that use `oldSelf` are
+//! skipped on creation, when the server drops the status anyway.
 //!
-//! **What a rule costs.** The server copies the schemas of all fields of an object each time that a rule reads one of them.
-//! So each rule sits at the lowest place that has all it reads: the root, the status or a single field. A rule over the
-//! leases reads one field of each, and everything else once, before (`[value].all(name, …)` gives a value a name). Bounds,
-//! formats and texts cost next to nothing. `cargo bench --bench gates -- l` measures it.
+//! # Cost
 //!
-//! They must stay within the server's cost budget, which counts with the bounds of the schema
-//! (`maxItems`, `maxLength`), not with real sizes: `tests/it/crds.rs` installs them on the newest and the
-//! oldest supported version and has an accept and a refuse case for each.
+//! Each time a rule reads a field of an object, the server copies the schemas of all of that
+//! object's fields. Each rule is therefore attached to the deepest node that contains all of its
+//! inputs: the root, the status or a single field. A rule that iterates over the leases reads one
+//! field per lease and hoists everything else out of the loop (`[value].all(name, …)` acts as a
+//! `let` binding). Bounds, formats and messages cost almost nothing.
+//! `cargo bench --bench gates -- l` measures the cost.
+//!
+//! The rules must fit the server's cost budget, which is estimated from the schema's bounds
+//! (`maxItems`, `maxLength`) rather than actual sizes. `tests/it/crds.rs` installs them on the
+//! oldest and newest supported versions, and has an accepted and a rejected case for each.
 
 use kube::core::Rule;
 use serde_json::{Value, json};
 
-/// A rule of a CRD.
+/// A CRD validation rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SchemaRule {
-    /// Short name, for tests and the reference.
+    /// A short name, for tests and the reference.
     pub name: &'static str,
-    /// What it demands, as the server says it when a write breaks it.
+    /// The message that the API server returns when a write violates the rule.
     pub message: &'static str,
-    /// The rule itself.
+    /// The CEL expression.
     pub cel: &'static str,
 }
 
-/// Every rule. The definition of each kind says which rules it has.
+/// All rules. Each kind's definition lists the ones that apply to it.
 pub const ALL: [&SchemaRule; 21] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
@@ -59,44 +63,47 @@ impl From<&SchemaRule> for Rule {
     }
 }
 
-/// The rules of a part of a schema, as its extension `x-kubernetes-validations`.
+/// Renders rules as the value of a schema's `x-kubernetes-validations` extension.
 pub(crate) fn at(rules: &[&SchemaRule]) -> Value {
     let rule = |rule: &&SchemaRule| json!({"rule": rule.cel, "message": rule.message});
     rules.iter().map(rule).collect()
 }
 
-/// Limits: the name must be a key, because otherwise no pod could name the limit.
+/// Limits: the name must map to a key, or no pod could refer to the limit.
 pub const NAME_IS_KEY: SchemaRule = SchemaRule {
     name: "name-is-key",
-    message: "the name must be a key: segments of a-z and 0-9 with single '-' or '.' between them, joined by '--'",
+    message: "the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'",
     cel: "self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')",
 };
 
-/// Locks: the name must be a key, and its last segment may not be one of the modes.
+/// Locks: the name must map to a key whose last segment is not a lock mode.
 pub const NAME_IS_LOCK_KEY: SchemaRule = SchemaRule {
     name: "name-is-lock-key",
-    message: "the name must be a key: segments of a-z and 0-9 with single '-' or '.' between them, joined by '--'; \
-              the last one may not be shared or exclusive",
+    message: "the name must be a valid key: segments of a-z and 0-9 separated by a single '-' or '.', joined by '--'; \
+              the last segment must not be shared or exclusive",
     cel: "self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$') \
           && !self.metadata.name.matches('(^|--)(shared|exclusive)$')",
 };
 
-/// Limits: the slots that are held must fit, unless the write grants nothing. It grants nothing if no lease is left, or
-/// if no token was given out and the leases did not grow. So holders that do not fit can always be counted, and the
-/// number of slots can always be lowered.
+/// Limits: the held slots must fit in `spec.slots`, unless the write grants nothing.
+///
+/// A write grants nothing if it leaves no leases, or if it issues no token and does not increase
+/// the leased slots. Excess holders can therefore always be recorded, and `spec.slots` can always
+/// be lowered.
 pub const NO_OVERCOMMIT: SchemaRule = SchemaRule {
     name: "no-overcommit",
-    message: "leases and adopted holders may not exceed spec.slots; while they do, nothing can be granted",
+    message: "leases and adopted holders must not exceed spec.slots; no slots can be granted while they do",
     cel: "!has(self.status) || self.status.leases.size() == 0 \
           || self.status.leases.map(l, l.slots).sum() + self.status.adopted.map(l, l.slots).sum() <= self.spec.slots \
           || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken \
           && self.status.leases.map(l, l.slots).sum() <= oldSelf.status.leases.map(l, l.slots).sum())",
 };
 
-/// Locks: an exclusive holder must be alone, unless the write grants nothing, as for limits.
+/// Locks: an exclusive holder must be the only holder, unless the write grants nothing, as in
+/// [`NO_OVERCOMMIT`].
 pub const NO_TWO_EXCLUSIVE: SchemaRule = SchemaRule {
     name: "no-two-exclusive",
-    message: "an exclusive holder must be the only one, adopted ones counted; while it is not, nothing can be granted",
+    message: "an exclusive holder must be the only holder, including adopted holders; the lock cannot be granted until it is",
     cel: "!has(self.status) || self.status.leases.size() == 0 \
           || self.status.leases.size() + self.status.adopted.size() == 1 \
           || (self.status.leases.all(l, l.mode == 'Shared') && self.status.adopted.all(l, l.mode == 'Shared')) \
@@ -106,47 +113,49 @@ pub const NO_TWO_EXCLUSIVE: SchemaRule = SchemaRule {
           <= oldSelf.status.leases.filter(l, l.mode == 'Exclusive').size())",
 };
 
-/// Both: a status cannot be removed, because it records the tokens that were given out.
+/// Limits and locks: the status cannot be removed, because it records the issued tokens.
 pub const STATUS_STAYS: SchemaRule = SchemaRule {
     name: "status-stays",
     message: TOKEN_NEVER_BACK.message,
     cel: "!has(oldSelf.status) || has(self.status)",
 };
 
-/// Both, on `status.lastToken`: the last token never falls.
+/// Limits and locks, on `status.lastToken`: the last token never decreases.
 pub const TOKEN_NEVER_BACK: SchemaRule = SchemaRule {
     name: "token-never-back",
-    message: "status.lastToken may not go back, nor the status be removed",
+    message: "status.lastToken must not decrease, and the status must not be removed",
     cel: "self >= oldSelf",
 };
 
-/// Both, on the status: no lease has a token that was never given out.
+/// Limits and locks, on the status: no lease has a token that was never issued.
 pub const TOKENS_WITHIN_LAST: SchemaRule = SchemaRule {
     name: "tokens-within-last",
-    message: "a lease's token may not be above status.lastToken",
+    message: "a lease's token must not exceed status.lastToken",
     cel: "[self.lastToken].all(last, self.leases.all(l, l.token <= last))",
 };
 
-/// Both, on the status: a holder appears only once, in the leases or among the adopted holders. The rule uses a map,
-/// which cannot have a key twice, because its cost is linear. With `distinct()`, the rule passes the estimate at
-/// installation, but the server cancels it at run time from some 700 holders on.
+/// Limits and locks, on the status: a holder appears at most once across `leases` and `adopted`.
+///
+/// The rule builds a map, which rejects duplicate keys in linear time. `distinct()` passes the cost
+/// estimate at installation, but the server cancels it at run time from about 700 holders.
 pub const ONE_LEASE_EACH: SchemaRule = SchemaRule {
     name: "one-lease-each",
-    message: "a holder's uid may stand only once in leases and adopted",
+    message: "a holder's uid must appear only once in leases and adopted",
     cel: "(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i, uid, {uid: i}).size() \
           == self.leases.size() + self.adopted.size()",
 };
 
-/// Both, on the status: a write must name the write that it was computed from. This works even after the server's store
-/// was restored and counts its versions anew.
+/// Limits and locks, on the status: a write must name the write that it was computed from. This
+/// compare-and-swap works even after a restore of the server's storage has rewound resource
+/// versions.
 pub const BATCH_CHAIN: SchemaRule = SchemaRule {
     name: "batch-chain",
-    message: "a new status.batch must name the one before it in status.previousBatch",
+    message: "when status.batch changes, status.previousBatch must be its previous value",
     cel: "self.previousBatch == oldSelf.batch || self.batch == oldSelf.batch || oldSelf.batch == ''",
 };
 
-/// Both, on the status: the lists of holders change only in a write of a controller, which has a new batch. Otherwise a
-/// person who edits a status by hand could free slots that are in use.
+/// Limits and locks, on the status: the holder lists can change only together with the batch, as in
+/// a controller's write. Otherwise a manual status edit could free slots that are in use.
 pub const HOLDERS_BY_BATCH: SchemaRule = SchemaRule {
     name: "holders-by-batch",
     message: "status.leases and status.adopted are written by the controller only; to free the slots of a holder, use \
@@ -154,35 +163,37 @@ pub const HOLDERS_BY_BATCH: SchemaRule = SchemaRule {
     cel: "self.batch != oldSelf.batch || (self.leases == oldSelf.leases && self.adopted == oldSelf.adopted)",
 };
 
-/// Both, on `status.epoch`: a former leader cannot overwrite what its successor wrote.
+/// Limits and locks, on `status.epoch`: a deposed leader cannot overwrite its successor's writes.
 pub const EPOCH_NEVER_BACK: SchemaRule = SchemaRule {
     name: "epoch-never-back",
-    message: "status.epoch may not go back",
+    message: "status.epoch must not decrease",
     cel: "self >= oldSelf",
 };
 
-/// Both, on the status: if two processes took the same epoch (because a Lease was deleted or restored), only one can
-/// write.
+/// Limits and locks, on the status: if two processes have the same epoch, because the Lease was
+/// deleted or restored, only one of them can write.
 pub const ONE_LEADER: SchemaRule = SchemaRule {
     name: "one-leader",
     message: "status.leader may change only with a higher status.epoch",
     cel: "self.leader == oldSelf.leader || self.epoch != oldSelf.epoch",
 };
 
-/// Both: `from: Selector` needs a selector.
+/// Limits and locks: `from: Selector` requires a selector.
 pub const SELECTOR_GIVEN: SchemaRule = SchemaRule {
     name: "selector-given",
-    message: "spec.allowedNamespaces.from: Selector needs a selector",
+    message: "spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from is Selector",
     cel: "self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)",
 };
 
-/// Claims: what was asked for does not change, so that no grant is decided from an outdated request. The user can hand
-/// the claim over, but a claim always has a user: the policy `claim-guard` lets only that user change it. Texts, lists
-/// and objects are compared without `.?`, because the server's cost estimate knows no bound for an optional one.
+/// Claims: the request is immutable, so that no grant is based on a stale request.
+///
+/// The owner can transfer the claim but cannot clear `spec.user`, because the `claim-guard` policy
+/// restricts changes to that user. Strings, lists and objects are compared without `.?`, because
+/// the server's cost estimator has no size bound for optional values.
 pub const CLAIM_STAYS: SchemaRule = SchemaRule {
     name: "claim-stays",
-    message: "only spec.session, spec.renew, spec.release and the name in spec.user of a claim may change, and spec.copies may \
-              fall while it is granted; create another claim instead",
+    message: "a claim is immutable except for spec.session, spec.renew, spec.release, replacing spec.user, and lowering \
+              spec.copies while it is granted; create a new claim instead",
     cel: "self.spec.slots == oldSelf.spec.slots && self.spec.locks == oldSelf.spec.locks \
           && self.spec.kind == oldSelf.spec.kind && self.spec.ifMissing == oldSelf.spec.ifMissing \
           && self.spec.holder == oldSelf.spec.holder && (self.spec.user != '' || oldSelf.spec.user == '') \
@@ -200,54 +211,55 @@ pub const CLAIM_STAYS: SchemaRule = SchemaRule {
           && self.spec.?maxHoldSeconds == oldSelf.spec.?maxHoldSeconds",
 };
 
-/// Claims: a claim that asks for nothing is a mistake.
+/// Claims: the request must not be empty.
 pub const CLAIM_ASKS: SchemaRule = SchemaRule {
     name: "claim-asks",
-    message: "a claim names at least one limit in spec.slots or one lock in spec.locks",
+    message: "a claim must specify at least one limit in spec.slots or one lock in spec.locks",
     cel: "self.spec.slots.size() + self.spec.locks.size() > 0",
 };
 
-/// Claims: a claim of kind `RateLimit` names no locks, because a lock does not come back with time.
+/// Claims: a `RateLimit` claim has no locks, because locks do not refill.
 pub const CLAIM_RATE_HAS_NO_LOCKS: SchemaRule = SchemaRule {
     name: "claim-rate-has-no-locks",
-    message: "a claim of kind RateLimit names limits only",
+    message: "a claim of kind RateLimit must not specify locks",
     cel: "self.spec.kind != 'RateLimit' || self.spec.locks.size() == 0",
 };
 
-/// Claims: only a reusable claim can serve several acquisitions at once, and only if it asks for nothing that one of
-/// them needs alone.
+/// Claims: only a reusable `Concurrency` claim without locks can serve concurrent acquisitions.
 pub const CLAIM_COPIES_REUSABLE: SchemaRule = SchemaRule {
     name: "claim-copies-reusable",
-    message: "spec.copies needs spec.reusable, and a claim of kind Concurrency without locks",
+    message: "spec.copies requires spec.reusable, kind Concurrency and no locks",
     cel: "!has(self.spec.copies) || (self.spec.?reusable.orValue(false) && self.spec.kind == 'Concurrency' \
           && self.spec.locks.size() == 0)",
 };
 
-/// Claims: the number of renewals only rises, and not after the end of the claim. Its steps are small, so that a forged
-/// renewal cannot use the numbers up. Another session is another holder: it brings a renewal of its own, and can only
-/// come before a release.
+/// Claims: the renewal sequence number only increases, and not after the claim is released or in a
+/// final phase.
+///
+/// The step is bounded so that a forged renewal cannot exhaust the sequence. A new session means a
+/// new holder, so it must come with a renewal and precede the release.
 pub const CLAIM_RENEWS_FORWARD: SchemaRule = SchemaRule {
     name: "claim-renews-forward",
-    message: "spec.renew.seq may rise by 1 to 1000, or stay with all of spec.renew; spec.session changes only together \
-              with it and not with a release; neither changes once the claim is released or in a final phase",
+    message: "a change to spec.renew must increase spec.renew.seq by 1 to 1000; spec.session may change only with such a \
+              renewal and not with a release; both are immutable once the claim is released or in a final phase",
     cel: "(self.spec.renew == oldSelf.spec.renew && self.spec.session == oldSelf.spec.session) \
           || (self.spec.renew.seq > oldSelf.spec.renew.seq && self.spec.renew.seq <= oldSelf.spec.renew.seq + 1000 \
           && !oldSelf.spec.release && (!self.spec.release || self.spec.session == oldSelf.spec.session) \
           && (!has(oldSelf.status) || oldSelf.status.phase in ['Pending', 'Granted']))",
 };
 
-/// Claims: a release is never taken back.
+/// Claims: a release cannot be undone.
 pub const CLAIM_RELEASED_FOR_GOOD: SchemaRule = SchemaRule {
     name: "claim-released-for-good",
-    message: "spec.release may not be taken back",
+    message: "spec.release must not be changed back to false",
     cel: "!oldSelf.spec.release || self.spec.release",
 };
 
-/// Claims: a final phase does not change, and neither does what was granted.
+/// Claims: a final phase and the contents of a grant are immutable.
 pub const CLAIM_FINAL: SchemaRule = SchemaRule {
     name: "claim-final",
-    message: "a claim in phase Denied, TimedOut, Revoked or Released does not change any more; a \
-              Granted one can only end as Revoked or Released, or get fewer allowedCopies, and keeps its grants",
+    message: "the status of a Denied, TimedOut, Revoked or Released claim is immutable; a Granted claim keeps its grants, \
+              and can only become Revoked or Released or have its allowedCopies lowered",
     cel: "!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status \
           || oldSelf.status.phase == 'Pending' \
           || (oldSelf.status.phase == 'Granted' && (self.status.phase in ['Revoked', 'Released'] \
@@ -260,9 +272,9 @@ pub const CLAIM_FINAL: SchemaRule = SchemaRule {
           && self.status.?lockDelaySeconds == oldSelf.status.?lockDelaySeconds)))",
 };
 
-/// Claims: the attempt never goes back, so an aborted attempt stays aborted.
+/// Claims: the attempt never decreases, so an aborted attempt stays aborted.
 pub const CLAIM_ATTEMPT_NEVER_BACK: SchemaRule = SchemaRule {
     name: "claim-attempt-never-back",
-    message: "status.attempt may not go back, nor the status be removed",
+    message: "status.attempt must not decrease, and the status must not be removed",
     cel: "!has(oldSelf.status) || (has(self.status) && self.status.attempt >= oldSelf.status.attempt)",
 };

@@ -1,20 +1,22 @@
-//! Finds what the CRDs of a server lack, compared with those of this version.
+//! Detects outdated CRDs by comparing the installed schemas with those of this version.
 //!
-//! An older CRD drops fields that it does not know. It refuses values that it does not know, or that are larger than it
-//! allows. Only this is compared: rules and descriptions may differ. Newer CRDs lack nothing. Pure; tested below.
+//! An older CRD drops unknown fields, and rejects unknown enum values and values above its bounds.
+//! Only such differences are reported: validation rules and descriptions are ignored, and so are
+//! additions in newer CRDs. This module does no I/O.
 
 use serde_json::Value;
 
 use crate::all_crds;
 
-/// Path where a server describes our kinds to every user who may log in.
+/// The path of the OpenAPI document for Sluice's kinds, which every authenticated user can read.
 pub const DOCUMENT: &str = "/openapi/v3/apis/sluice.dev/v1alpha1";
-/// Most fields that a message names. If more are missing, it only says how many.
+/// The maximum number of fields to list in a message. The rest are only counted.
 const NAMED_MAX: usize = 5;
-/// Upper bounds of a schema.
+/// The schema keywords that set upper bounds.
 const BOUNDS: [&str; 4] = ["maximum", "maxItems", "maxLength", "maxProperties"];
 
-/// Returns what the kinds in an OpenAPI document lack, in words; empty if it is nothing.
+/// Describes the schema features that are missing from an OpenAPI document. Returns an empty string
+/// if there are none.
 pub fn document_lacks(document: &Value) -> String {
     let schemas = document["components"]["schemas"].as_object();
     let schema_of = |kind: &str| {
@@ -28,7 +30,7 @@ pub fn document_lacks(document: &Value) -> String {
     };
     let mut lacking = Vec::new();
     for crd in all_crds() {
-        // The watches report a kind that is not served at all.
+        // A kind that is not installed at all is reported by its watch.
         if let Some(served) = schema_of(&crd.spec.names.kind) {
             lacking.extend(lacks(
                 &serde_json::to_value(&crd).unwrap_or_default(),
@@ -39,7 +41,8 @@ pub fn document_lacks(document: &Value) -> String {
     named(&lacking)
 }
 
-/// Returns what a CRD of a server lacks, in words; empty if it is nothing.
+/// Describes the schema features that are missing from an installed CRD. Returns an empty string if
+/// there are none.
 pub fn crd_lacks(ours: &Value, served: &Value) -> String {
     named(&lacks(ours, schema(served)))
 }
@@ -63,7 +66,7 @@ fn lacks(crd: &Value, served: &Value) -> Vec<String> {
     found
 }
 
-/// Compares two schemas and all that is below them. The depth is limited by our own schema.
+/// Compares two schemas recursively. The depth is bounded by our schema.
 fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
     if served.is_null() {
         found.push(path.to_owned());
@@ -154,7 +157,7 @@ mod tests {
         );
     }
 
-    /// The first version of the stored formats ignores settings that it does not know, and its CRDs drop them.
+    /// The first release ignores unknown settings, and its CRDs drop them.
     #[test]
     fn settings_that_a_rollback_drops_are_documented() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

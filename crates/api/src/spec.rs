@@ -1,31 +1,30 @@
-//! The parts of a spec that limits and locks share.
+//! Spec types shared by limits and locks, with the defaults that the API server applies.
 //!
-//! Plain data with the defaults that the API server fills in. Nothing here decides anything. Tested
-//! through the generated CRDs (`crds.rs`) and against a real server (`tests/it/crds.rs`).
+//! The generated CRDs are tested in `crds.rs`, and against a real API server in `tests/it/crds.rs`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Most slots of a limit.
+/// The maximum number of slots of a limit.
 pub const MAX_SLOTS: i32 = 1_000_000;
-/// Longest time that specs speak of, in seconds: a day.
+/// The maximum duration in a spec, in seconds: one day.
 pub const MAX_SECONDS: i32 = 86_400;
-/// Most workers of one family.
+/// The maximum number of workers in a family.
 pub const MAX_WORKERS: i32 = 1000;
-/// Shortest lease of a claim, in seconds.
+/// The minimum lease duration of a claim, in seconds.
 pub const MIN_LEASE_DURATION_SECONDS: i32 = 15;
-/// `settleSeconds` where it is not given.
+/// The default `settleSeconds`.
 pub const DEFAULT_SETTLE_SECONDS: i32 = 10;
 
-/// How slots come back with time: `slots` in `perSeconds`.
+/// A refill rate: `slots` slots every `perSeconds` seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Decay {
-    /// How many slots come back.
+    /// Number of slots refilled per period.
     #[schemars(range(min = 1, max = MAX_SLOTS))]
     pub slots: i32,
-    /// In how many seconds.
+    /// Length of the period in seconds.
     #[serde(default = "one_second")]
     #[schemars(range(min = 1, max = MAX_SECONDS))]
     pub per_seconds: i32,
@@ -35,71 +34,72 @@ fn one_second() -> i32 {
     1
 }
 
-/// Whether a limit or lock grants anything.
+/// The operating mode of a limit or lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Mode {
-    /// Grants what fits.
+    /// Grants requests that fit.
     #[default]
     Active,
-    /// Grants nothing new; holders keep what they have.
+    /// Stops new grants. Holders keep their slots.
     Paused,
-    /// Never blocks a request, and counts no holder.
+    /// Never blocks a request and does not count holders.
     Disabled,
 }
 
-/// Who may pass whom among waiting requests of equal priority.
+/// The queueing policy among waiting requests of equal priority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Order {
-    /// No request passes a blocked one.
+    /// No request overtakes a blocked request.
     Strict,
-    /// A request that fits may pass one that does not.
+    /// A request that fits can overtake one that does not.
     #[default]
     Backfill,
 }
 
-/// Whether what a namespace holds decides who is next among waiting requests of equal priority.
+/// The fairness policy between namespaces, among waiting requests of equal priority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Sharing {
-    /// The first that came is next, whatever its namespace holds.
+    /// The oldest request is next, regardless of its namespace's usage.
     #[default]
     FirstCome,
-    /// One of the namespace that holds the fewest slots is next.
+    /// The next request is from the namespace that holds the fewest slots.
     Fair,
 }
 
-/// What proof of a holder's end is needed before its slots are free.
+/// The evidence of a holder's termination that is required to release its slots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ReleasePolicy {
-    /// A presumed end is enough, after `settleSeconds`.
+    /// Presumed termination is enough, after `settleSeconds`.
     #[default]
     Presumed,
-    /// Only a proven end.
+    /// Termination must be confirmed.
     Confirmed,
 }
 
-/// Which namespaces' pods may ask for a limit or lock of this namespace.
+/// The namespaces whose pods can use a limit or lock.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AllowedNamespaces {
-    /// `Same` (default): only its own namespace. `All`: every namespace. `Selector`: its own, and those whose
-    /// labels match `selector`.
+    /// How namespaces are selected. `Same` (default) allows only the object's namespace. `All`
+    /// allows every namespace. `Selector` allows the object's namespace and those whose labels
+    /// match `selector`.
     #[serde(default)]
     pub from: FromNamespaces,
-    /// Labels of the namespaces that are allowed; needed with `from: Selector`, not read otherwise. An empty
-    /// selector matches every namespace.
+    /// Label selector for the allowed namespaces. Required with `from: Selector` and ignored
+    /// otherwise. An empty selector matches every namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<LabelSelector>,
 }
 
-/// How namespaces are chosen.
+/// The way in which allowed namespaces are selected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum FromNamespaces {
-    /// Only that of the limit or lock.
+    /// Only the namespace of the limit or lock.
     #[default]
     Same,
-    /// Every one.
+    /// All namespaces.
     All,
-    /// Those with matching labels.
+    /// The object's namespace and those with matching labels.
     Selector,
 }
 

@@ -1,12 +1,12 @@
-//! The status of a limit or lock: its ledger.
+//! The status of a limit or lock: its persistent ledger.
 //!
-//! Limits and locks keep the same record ([`LedgerStatus`]) and differ in what a lease takes: a number of
-//! slots ([`SlotCount`]) or the lock in a mode ([`LockHold`]). Only the controller writes it, whole, with the
-//! resourceVersion it read.
+//! Limits and locks share one record, [`LedgerStatus`], and differ only in the amount that a lease
+//! holds: a number of slots ([`SlotCount`]) or a lock mode ([`LockHold`]). Only the controller
+//! writes the status, always as a whole and conditional on the resourceVersion that it read.
 //!
-//! Fields that this version does not know are kept in `extra` and written back, so that an older controller
-//! never wipes what a newer one wrote; they are no part of the schema. Times here are for people: nothing
-//! is decided by them. Tested below (round trips) and against a real server (`tests/it/crds.rs`).
+//! Unknown fields are preserved in `extra`, which is not part of the schema, so that an older
+//! controller never erases a newer controller's data. Timestamps are informational; no decision
+//! depends on them. `tests/it/crds.rs` tests these types against a real API server.
 
 use std::collections::BTreeMap;
 
@@ -19,38 +19,40 @@ use crate::request::{MAX_ENTRIES, MAX_WEIGHT};
 use crate::rules;
 use crate::spec::{Decay, MAX_SECONDS, MAX_SLOTS, MAX_WORKERS};
 
-/// Format of a status that the first version can read. One with something newer in it has a higher number in `schema`.
+/// The status schema version that the first release can read. A status that uses newer features has
+/// a higher `schema`.
 pub const STATUS_SCHEMA: i32 = 1;
-/// Matches no pod, because no pod can both have a label and lack it.
+/// A label selector that matches no pod, because it requires a label to be both present and absent.
 pub const NO_PODS: &str = "sluice.dev/none,!sluice.dev/none";
-/// Highest token: whole numbers up to here survive every JSON reader.
+/// The maximum token. Integers up to this value are exact in every JSON parser.
 pub const MAX_TOKEN: i64 = 1 << 52;
-/// Most leases of one object, and most adopted holders.
+/// The maximum number of leases of one object, and separately of adopted holders.
 pub const MAX_LEASES: usize = 1000;
-/// Most slots of one lease: all entries of an annotation for one limit. The lease of a running pod that was counted may
-/// be above the limit's slots, and must still be recorded.
+/// The maximum number of slots in one lease, reached if every entry of an annotation names the same
+/// limit. The lease of a running pod must be recorded even if it exceeds the limit's slots.
 pub const MAX_LEASE_SLOTS: i64 = MAX_ENTRIES as i64 * MAX_WEIGHT as i64;
-/// For how many acquisitions one lease may be used.
+/// The maximum number of acquisitions that can use one lease.
 pub const MAX_USES: i32 = 1_000_000;
-/// Longest UID, in characters.
+/// The maximum length of a UID.
 pub const MAX_UID_LENGTH: usize = 64;
-/// Highest epoch.
+/// The maximum epoch.
 pub const MAX_EPOCH: i64 = 1 << 52;
-/// Longest id of a leader, in characters.
+/// The maximum length of a leader ID.
 pub const MAX_LEADER_LENGTH: usize = 64;
-/// Longest id of a batch, in characters.
+/// The maximum length of a batch ID.
 pub const MAX_BATCH_LENGTH: usize = 64;
 
-/// Longest time that the lease of a claim stays after its object vanished, in seconds: 1.05 times the longest lease, and
-/// the longest lock delay.
+/// The maximum time that a lease remains after its claim disappears, in seconds. It covers 1.05
+/// times the maximum lease duration plus the maximum lock delay.
 pub const MAX_LINGER_SECONDS: i32 = 3 * MAX_SECONDS;
-/// Highest level, and most of its units in a slot: whole numbers up to here survive every JSON reader.
+/// The maximum level and the maximum units per slot. Integers up to this value are exact in every
+/// JSON parser.
 pub const MAX_LEVEL: i64 = 1 << 52;
 
-/// Fields that this version does not know.
+/// Fields that are unknown to this version.
 pub type Extra = BTreeMap<String, Value>;
 
-/// What the controller keeps in the status of a limit or lock.
+/// Current state of a limit or lock. Written by the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(
     rename_all = "camelCase",
@@ -65,80 +67,85 @@ pub type Extra = BTreeMap<String, Value>;
     &rules::ONE_LEADER,
 ])))]
 pub struct LedgerStatus<A> {
-    /// Version of this record; 0 before the first write. A controller does not touch objects with a newer version than
-    /// it knows.
+    /// Schema version of this status; 0 before the first write. A controller does not modify
+    /// objects with a newer version than it supports.
     #[schemars(range(min = 0))]
     pub schema: i32,
     /// Generation of the spec that the conditions describe.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Highest fencing token given out so far; it never goes back.
+    /// Highest fencing token issued so far. Never decreases.
     #[schemars(
         range(min = 0, max = MAX_TOKEN),
         extend("x-kubernetes-validations" = rules::at(&[&rules::TOKEN_NEVER_BACK]))
     )]
     pub last_token: i64,
-    /// Number of the leader's term; it never goes back.
+    /// Number of the leadership term in which this status was written. Never decreases.
     #[schemars(
         range(min = 0, max = MAX_EPOCH),
         extend("x-kubernetes-validations" = rules::at(&[&rules::EPOCH_NEVER_BACK]))
     )]
     pub epoch: i64,
-    /// The process that led in that term.
+    /// Identity of the controller process that was the leader in that term.
     #[schemars(length(max = MAX_LEADER_LENGTH))]
     pub leader: String,
-    /// Id of the write that made this status.
+    /// ID of the write that produced this status.
     #[schemars(length(max = MAX_BATCH_LENGTH))]
     pub batch: String,
-    /// Id of the write before it.
+    /// ID of the preceding write.
     #[schemars(length(max = MAX_BATCH_LENGTH))]
     pub previous_batch: String,
-    /// How much is held, adopted holders included: slots of a limit, holders of a lock.
+    /// Number of slots in use for a limit, or number of holders for a lock. Includes adopted
+    /// holders.
     #[schemars(range(min = 0))]
     pub in_use: i32,
-    /// How many requests wait for it; up to five seconds old.
+    /// Number of waiting requests. Can be up to five seconds out of date.
     #[schemars(range(min = 0))]
     pub waiting: i32,
-    /// True once the pods that already ran have been counted. Nothing is granted before.
+    /// Whether the initial recount of already running pods is complete. Nothing is granted until it
+    /// is.
     pub fenced: bool,
-    /// True while pods may have started uncounted because of `mode: Disabled`. Nothing is granted until they are
-    /// counted.
+    /// Whether pods may have started without being counted because of `mode: Disabled`. Nothing is
+    /// granted until they are counted.
     pub open: bool,
-    /// The holders, and what each of them holds.
+    /// Leases of the current holders.
     #[schemars(length(max = MAX_LEASES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub leases: Vec<Lease<A>>,
-    /// Holders that were found running and do not fit. Nothing is granted while there are any.
+    /// Holders that were found running but exceed the capacity. Nothing is granted while this list
+    /// is not empty.
     #[schemars(length(max = MAX_LEASES), extend("default" = [], "x-kubernetes-list-type" = "atomic"))]
     pub adopted: Vec<Lease<A>>,
-    /// `Ready` (also when all is taken), `Saturated`, `OverCommitted`, `Quarantined`, `Unguarded`.
+    /// Current conditions: `Ready` (true even if all slots are in use), `Saturated`,
+    /// `OverCommitted`, `Quarantined` and `Unguarded`.
     #[schemars(
         length(max = 16),
         extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"])
     )]
     pub conditions: Vec<Condition>,
-    /// What this version does not know.
+    /// Unknown fields, preserved on write.
     #[serde(flatten)]
     #[schemars(skip)]
     pub extra: Extra,
 }
 
-/// Status of a `ConcurrencyLimit`.
+/// Current state of a `ConcurrencyLimit`. Written by the controller.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ConcurrencyLimitStatus {
-    /// The record that limits and locks share.
+    /// The fields that limits and locks share.
     #[serde(flatten)]
     pub ledger: LedgerStatus<SlotCount>,
-    /// Number of slots that is in force: that of the spec when this status was written.
+    /// Effective number of slots: the value of `spec.slots` when this status was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_SLOTS))]
     pub slots: Option<i32>,
-    /// Of a limit with `decay`: how much is taken. That is what is held, and what was used and had not come back when this
-    /// was written. `kubectl get` shows it.
+    /// Number of slots that were held or not yet refilled when this status was written. Set only
+    /// for a limit with `decay`. Displayed by `kubectl get`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub taken: Option<i32>,
-    /// A selector that matches no pod. Autoscalers refuse to set the number of slots without one.
+    /// Label selector that matches no pod. Autoscalers require a selector to scale the number of
+    /// slots.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), extend("default" = NO_PODS))]
     pub selector: Option<String>,
@@ -146,22 +153,24 @@ pub struct ConcurrencyLimitStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_WORKERS), extend("x-kubernetes-list-type" = "atomic"))]
     pub workers: Vec<ReservedWorker>,
-    /// What was taken from a limit with `decay` and has not come back yet.
+    /// Consumed capacity that has not been refilled yet. Set only for a limit with `decay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
 }
 
-/// How much of a limit with `decay` is used and not held, as it was when this status was written.
+/// The leaky bucket level of a limit with `decay` when the status was written: capacity that is
+/// consumed but not held.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Level {
-    /// How much is used, in units of which `unitsPerSlot` are a slot. With whole numbers no fraction is lost.
+    /// Consumed capacity in fixed-point units, which avoid rounding errors. One slot is
+    /// `unitsPerSlot` units.
     #[schemars(range(min = 0, max = MAX_LEVEL))]
     pub units: i64,
-    /// How many units a slot has.
+    /// Number of units per slot.
     #[schemars(range(min = 1, max = MAX_LEVEL))]
     pub units_per_slot: i64,
-    /// What this version does not know.
+    /// Unknown fields, preserved on write.
     #[serde(flatten)]
     #[schemars(skip)]
     pub extra: Extra,
@@ -170,46 +179,46 @@ pub struct Level {
 /// Status of a `Lock`.
 pub type LockStatus = LedgerStatus<LockHold>;
 
-/// The record that a holder has its slots, or the lock.
+/// A record of the slots or lock granted to one holder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Lease<A> {
-    /// UID of the holder. Its name is only for display.
+    /// UID of the holder. This identifies the holder; the name is informational.
     #[schemars(length(min = 1, max = MAX_UID_LENGTH))]
     pub uid: String,
-    /// What the holder is. Not written for a pod: a status may have a thousand leases.
+    /// Kind of the holder. Omitted for pods, to keep a status with up to 1000 leases small.
     #[serde(default, skip_serializing_if = "HolderKind::is_pod")]
     pub kind: HolderKind,
-    /// Namespace of the holder, where it is not that of the limit or lock.
+    /// Namespace of the holder. Omitted if it is the namespace of the limit or lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub namespace: Option<String>,
     /// Name of the holder.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
-    /// How much it has.
+    /// The number of slots or the lock mode.
     #[serde(flatten)]
     pub amount: A,
-    /// Fencing token: higher than that of every earlier lease of this key.
+    /// Fencing token. Higher than the token of every earlier lease for this key.
     #[schemars(range(min = 0, max = MAX_TOKEN))]
     pub token: i64,
-    /// For how many acquisitions its program may use it, one after the other; `token` is that of the last one. Not written
-    /// for one.
+    /// Number of consecutive acquisitions that the client can use this lease for; `token` belongs
+    /// to the last one. Omitted if 1.
     #[serde(default = "one_use", skip_serializing_if = "is_one_use")]
     #[schemars(range(min = 1, max = MAX_USES))]
     pub uses: i32,
-    /// Attempt of the request that the lease belongs to. Not written for 0, the first one.
+    /// Attempt of the request that the lease belongs to. Omitted for the first attempt, 0.
     #[serde(default, skip_serializing_if = "is_first")]
     #[schemars(range(min = 0))]
     pub attempt: i64,
-    /// When it was granted.
+    /// Time at which the lease was granted.
     pub granted_at: Time,
-    /// Seconds that the slots stay taken after the claim was deleted without a release. Of a holder that is gone:
-    /// seconds that remain.
+    /// Seconds that the slots remain in use after the claim is deleted without being released. Once
+    /// the holder is gone, the number of seconds remaining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_LINGER_SECONDS))]
     pub linger_seconds: Option<i32>,
-    /// What this version does not know.
+    /// Unknown fields, preserved on write.
     #[serde(flatten)]
     #[schemars(skip)]
     pub extra: Extra,
@@ -220,42 +229,43 @@ pub type SlotLease = Lease<SlotCount>;
 /// Lease on a lock.
 pub type LockLease = Lease<LockHold>;
 
-/// How many slots a lease takes.
+/// The slots that a lease holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SlotCount {
-    /// How many slots it takes.
+    /// Number of slots.
     #[schemars(range(min = 1, max = MAX_LEASE_SLOTS))]
     pub slots: i32,
-    /// Taken from a limit with `decay` by a request that does not hold them. It becomes part of `level` after the
-    /// request was granted.
+    /// Whether the slots are consumed from a limit with `decay` rather than held. They are moved to
+    /// `level` after the request is granted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rate: bool,
-    /// How fast the slots become available to their holder again, which has this part of the limit's rate.
+    /// Share of the limit's rate that is allotted to the holder: the rate at which the holder's
+    /// slots refill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comes_back: Option<Decay>,
 }
 
-/// How a lease holds a lock.
+/// The mode in which a lease holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LockHold {
-    /// `Exclusive`: alone. `Shared`: together with other shared holders.
+    /// Lock mode. `Exclusive` allows no other holders. `Shared` allows other shared holders.
     pub mode: LockMode,
 }
 
-/// How a lock is held.
+/// The mode in which a lock is held.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 pub enum LockMode {
-    /// Together with other shared holders.
+    /// Other shared holders are allowed.
     Shared,
-    /// Alone.
+    /// No other holders are allowed.
     Exclusive,
 }
 
-/// What a holder is.
+/// The kind of a holder.
 #[derive(
     Clone,
     Copy,
@@ -276,7 +286,7 @@ pub enum HolderKind {
     Pod,
     /// A `SlotClaim`.
     Claim,
-    /// A `Job`, for all of its pods.
+    /// A `Job`, on behalf of all its pods.
     Job,
 }
 
@@ -290,12 +300,18 @@ fn one_use() -> i32 {
     1
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde's form")]
+#[allow(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 fn is_one_use(uses: &i32) -> bool {
     *uses == 1
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde's form")]
+#[allow(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 fn is_first(attempt: &i64) -> bool {
     *attempt == 0
 }
@@ -307,7 +323,7 @@ pub struct ReservedWorker {
     /// Name of the worker: the last segment of its limit's key.
     #[schemars(length(min = 1, max = 253))]
     pub worker: String,
-    /// What this version does not know.
+    /// Unknown fields, preserved on write.
     #[serde(flatten)]
     #[schemars(skip)]
     pub extra: Extra,

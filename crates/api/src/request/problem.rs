@@ -1,4 +1,4 @@
-//! What can be wrong with an annotation, in words for its author.
+//! Errors from parsing request annotations.
 
 use super::{MAX_ANNOTATION_BYTES, MAX_ENTRIES, MAX_ONLY_LATEST_LENGTH, MAX_WEIGHT};
 use crate::duration::BadDuration;
@@ -6,100 +6,100 @@ use crate::key::BadKey;
 #[cfg(doc)]
 use crate::names;
 
-/// An annotation that is not understood.
+/// An invalid request annotation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {annotation}: {problem}")]
 pub struct BadAnnotation {
     /// Name of the annotation.
     pub annotation: &'static str,
-    /// What is wrong with it.
+    /// The cause of the error.
     pub problem: Problem,
 }
 
-/// What is wrong with an annotation.
+/// The reason why an annotation is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// More than [`MAX_ANNOTATION_BYTES`].
-    #[error("has {length} bytes; at most {MAX_ANNOTATION_BYTES} are read")]
+    /// The value exceeds [`MAX_ANNOTATION_BYTES`].
+    #[error("has {length} bytes; at most {MAX_ANNOTATION_BYTES} bytes are allowed")]
     TooLong {
-        /// Its length in bytes.
+        /// The length in bytes.
         length: usize,
     },
-    /// Nothing but white space.
-    #[error("is empty: name at least one {what}, or remove it")]
+    /// The value is empty or only whitespace.
+    #[error("is empty: specify at least one {what}, or remove the annotation")]
     Empty {
-        /// What it lists.
+        /// The kind of entry that was expected: `limit` or `lock`.
         what: &'static str,
     },
-    /// More than [`MAX_ENTRIES`].
+    /// The value has more than [`MAX_ENTRIES`] entries.
     #[error("has {count} entries; at most {MAX_ENTRIES} are allowed")]
     TooManyEntries {
-        /// How many it has.
+        /// The number of entries.
         count: usize,
     },
-    /// Nothing between two commas, or after the last.
+    /// An entry is empty because of an extra comma.
     #[error("entry {position} is empty: remove the comma")]
     EmptyEntry {
-        /// Place of the entry, from 1.
+        /// The 1-based position of the entry.
         position: usize,
     },
-    /// An entry whose key is not valid.
+    /// An entry has an invalid key.
     #[error("entry {entry}: {problem}")]
     Key {
         /// The entry, quoted.
         entry: String,
-        /// What is wrong with the key.
+        /// The error in the key.
         problem: BadKey,
     },
-    /// An entry whose weight is not valid.
+    /// An entry has an invalid number of slots.
     #[error(
-        "entry {entry}: after '=' comes a whole number of slots from 1 to {MAX_WEIGHT}, without leading zeros"
+        "entry {entry}: after '=', expected a whole number of slots from 1 to {MAX_WEIGHT}, without leading zeros"
     )]
     Weight {
         /// The entry, quoted.
         entry: String,
     },
-    /// A limit that is also named in [`names::SLOTS`].
+    /// A rate limit is also listed in [`names::SLOTS`].
     #[error(
-        "entry {entry}: the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate"
+        "entry {entry}: the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both"
     )]
     BothWays {
         /// The entry, quoted.
         entry: String,
     },
-    /// `=` in an entry of [`names::LOCKS`].
-    #[error("entry {entry}: a lock has no number; write it plainly, or with \":shared\"")]
+    /// An entry of [`names::LOCKS`] contains `=`.
+    #[error("entry {entry}: a lock takes no slot count; use the name alone, or append \":shared\"")]
     LockWeight {
         /// The entry, quoted.
         entry: String,
     },
-    /// A value that is neither of the two allowed words.
+    /// The value is neither of the two allowed keywords.
     #[error("{value} is neither {first} nor {second}")]
     Word {
         /// The value, quoted.
         value: String,
-        /// One allowed word.
+        /// The first allowed keyword.
         first: &'static str,
-        /// The other allowed word.
+        /// The second allowed keyword.
         second: &'static str,
     },
-    /// A value that is not a duration.
+    /// The value is not a valid duration.
     #[error("{value} is not a duration: {problem}")]
     Duration {
         /// The value, quoted.
         value: String,
-        /// What is wrong with it.
+        /// The error in the duration.
         problem: BadDuration,
     },
-    /// A value that is not a valid name.
+    /// The value is not a valid name.
     #[error(
-        "{value} is not a name such as deploy-shop: a-z and 0-9 with single '-' or '.' between them, at most {MAX_ONLY_LATEST_LENGTH} characters"
+        "{value} is not a valid name: expected at most {MAX_ONLY_LATEST_LENGTH} characters a-z and 0-9, separated by a single '-' or '.', such as deploy-shop"
     )]
     Name {
         /// The value, quoted.
         value: String,
     },
-    /// A value that is not a valid priority.
+    /// The value is not a valid priority.
     #[error("{value} is not a whole number from -2147483648 to 2147483647")]
     Priority {
         /// The value, quoted.
