@@ -179,5 +179,226 @@ impl Limit {
 }
 
 #[cfg(test)]
-#[path = "news_tests.rs"]
-mod tests;
+mod tests {
+    use std::sync::Arc;
+
+    use crate::data::bounds::{BACKOFF_MIN, SHOWN_AFTER};
+    use crate::testing::lead::follower;
+    use crate::testing::server::limit;
+    use crate::testing::{limit_spec, pod};
+    use crate::*;
+
+    const NOW: Now = Now {
+        tick: Tick(1),
+        server: Micros(1_000_000),
+    };
+
+    /// Returns a leader that has a one-slot limit and has sent the write of pod a's lease.
+    fn granting_a() -> (Ledger, StatusWrite) {
+        let mut ledger = follower();
+        let mut gpu = server::created(limit("gpu"), "uid-gpu".into(), Version(1), limit_spec(1));
+        gpu.status = Parsed::Read(Arc::new(LimitState {
+            schema: 1,
+            fenced: true,
+            ..LimitState::default()
+        }));
+        ledger.handle(NOW, Command::LimitSeen(Box::new(gpu)));
+        ledger.handle(NOW, Command::Lead { epoch: Epoch(1) });
+        let seen = pod("a", "gpu=1");
+        ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
+        let write = only_write(&mut ledger).expect("the lease is written");
+        (ledger, write)
+    }
+
+    /// Drains the pending effects and returns the status write among them. The others get no
+    /// response.
+    fn only_write(ledger: &mut Ledger) -> Option<StatusWrite> {
+        let effects = std::iter::from_fn(|| ledger.poll_effect());
+        let mut writes = effects.filter_map(|effect| match effect {
+            Effect::WriteStatus(write) => Some(*write),
+            _ => None,
+        });
+        let write = writes.next();
+        assert!(writes.next().is_none(), "only one write is in flight");
+        write
+    }
+
+    /// Returns the ledger's cached copy of the limit.
+    fn known(ledger: &Ledger) -> LimitObject {
+        let limit = ledger.context.limits.get(&limit("gpu"));
+        let object = limit.and_then(|limit| limit.object());
+        object.cloned().expect("the limit is cached")
+    }
+
+    fn answer(ledger: &mut Ledger, write: &StatusWrite, outcome: WriteOutcome) {
+        let command = Command::StatusWritten {
+            limit: write.limit.clone(),
+            batch: write.batch.clone(),
+            outcome,
+        };
+        ledger.handle(NOW, command);
+    }
+
+    /// Responds that the server applied `write`.
+    fn applied(ledger: &mut Ledger, write: &StatusWrite, change: impl FnOnce(&mut LimitObject)) {
+        let mut object = known(ledger);
+        object.version = Version(object.version.0 + 1);
+        object.status = Parsed::Read(Arc::clone(&write.status));
+        change(&mut object);
+        answer(ledger, write, WriteOutcome::Applied(Box::new(object)));
+    }
+
+    fn is_looked_at(ledger: &Ledger) -> bool {
+        ledger.work.has_limit(&limit("gpu"))
+    }
+
+    #[test]
+    fn a_write_that_was_applied_as_it_was_sent_leaves_nothing_to_look_at() {
+        let (mut ledger, write) = granting_a();
+        assert_eq!(write.status.leases.len(), 1);
+        applied(&mut ledger, &write, |_| {});
+        assert!(!is_looked_at(&ledger));
+        assert!(ledger.work.has_request(&"uid-a".into()), "the gate is next");
+    }
+
+    /// The server applied nothing, so no read is needed and the next write is a new batch.
+    #[test]
+    fn what_an_overloaded_server_rejects_is_sent_again_without_a_read() {
+        let (mut ledger, write) = granting_a();
+        answer(&mut ledger, &write, WriteOutcome::Busy);
+        assert_eq!(ledger.poll_effect(), None, "the limit backs off");
+        let later = Now {
+            tick: NOW.tick.after(BACKOFF_MIN),
+            ..NOW
+        };
+        ledger.handle(later, Command::Tick);
+        let again = only_write(&mut ledger).expect("the lease is written");
+        assert_ne!(again.batch, write.batch);
+        applied(&mut ledger, &again, |_| {});
+
+        let next_patch = |ledger: &mut Ledger| match ledger.poll_effect() {
+            Some(Effect::Patch(patch)) => patch.kind(),
+            other => panic!("{other:?}"),
+        };
+        ledger.handle(later, Command::Tick);
+        assert_eq!(next_patch(&mut ledger), PatchKind::OpenGate);
+        let busy = Command::RequestPatched {
+            uid: "uid-a".into(),
+            patch: PatchKind::OpenGate,
+            outcome: PatchOutcome::Busy,
+        };
+        ledger.handle(later, busy);
+        assert_eq!(ledger.poll_effect(), None);
+        let later = Now {
+            tick: later.tick.after(BACKOFF_MIN),
+            ..NOW
+        };
+        ledger.handle(later, Command::Tick);
+        assert_eq!(next_patch(&mut ledger), PatchKind::OpenGate);
+    }
+
+    /// The precondition must be resent too: the status was computed from that generation of the
+    /// spec, not from a later one.
+    #[test]
+    fn a_write_without_an_answer_is_sent_again_as_it_was() {
+        let (mut ledger, mut write) = granting_a();
+        let mut gpu = known(&ledger);
+        let mut show = |ledger: &mut Ledger, edits: i64| {
+            gpu.version.0 += 1;
+            gpu.generation += edits;
+            ledger.handle(NOW, Command::LimitSeen(Box::new(gpu.clone())));
+        };
+        // Another writer keeps changing the object, but no field that the status depends on.
+        while let Guard::Version(_) = write.guard {
+            show(&mut ledger, 0);
+            answer(&mut ledger, &write, WriteOutcome::Conflict);
+            write = only_write(&mut ledger).expect("the write is retried");
+        }
+        show(&mut ledger, 1);
+        answer(&mut ledger, &write, WriteOutcome::Unknown);
+        assert_eq!(only_write(&mut ledger), Some(write));
+    }
+
+    #[test]
+    fn a_pod_that_comes_during_a_write_is_counted_by_the_next() {
+        let (mut ledger, write) = granting_a();
+        let seen = pod("b", "gpu=1");
+        ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
+        assert_eq!(only_write(&mut ledger), None, "a write is in flight");
+        applied(&mut ledger, &write, |_| {});
+        assert_eq!(
+            only_write(&mut ledger),
+            None,
+            "a grant may carry the change"
+        );
+        let later = Now {
+            tick: NOW.tick.after(SHOWN_AFTER),
+            ..NOW
+        };
+        ledger.handle(later, Command::Tick);
+        let next = only_write(&mut ledger).expect("the waiting count is written");
+        assert_eq!((next.status.waiting, next.status.in_use), (1, 1));
+    }
+
+    #[test]
+    fn a_change_that_an_answer_shows_is_looked_at() {
+        let (mut ledger, write) = granting_a();
+        applied(&mut ledger, &write, |object| {
+            object.generation = 2;
+            object.spec = Parsed::Read(limit_spec(2));
+        });
+        assert!(is_looked_at(&ledger));
+        let (mut ledger, write) = granting_a();
+        applied(&mut ledger, &write, |object| {
+            let mut status = (*write.status).clone();
+            status.extra = Some("{\"theirs\":1}".into());
+            object.status = Parsed::Read(Arc::new(status));
+        });
+        assert!(is_looked_at(&ledger));
+    }
+
+    #[test]
+    fn a_status_of_a_later_format_gets_its_conditions_alone() {
+        let (mut ledger, write) = granting_a();
+        applied(&mut ledger, &write, |_| {});
+        let mut object = known(&ledger);
+        let mut later = (*write.status).clone();
+        later.schema = bounds::STATUS_SCHEMA + 1;
+        for (version, status) in [
+            (10, Parsed::Read(Arc::new(later))),
+            (20, Parsed::Broken("unknown field".into())),
+        ] {
+            object.version = Version(version);
+            object.status = status;
+            let seen = Command::LimitSeen(Box::new(object.clone()));
+            ledger.handle(NOW, seen.clone());
+            let words = only_words(&mut ledger).expect("the conditions are written");
+            let reason = |kind: &str| words.conditions.get(kind).map(|it| it.reason.to_string());
+            assert_eq!(words.version, object.version);
+            assert_eq!(reason("Ready").as_deref(), Some("Quarantined"));
+            assert_eq!(reason("Quarantined").as_deref(), Some("NotUnderstood"));
+            // The limit keeps its holder, and the watch delivers the written conditions.
+            let limit = ledger.context.limits.get(&write.limit).unwrap();
+            assert_eq!(limit.holders().count(), 1);
+            object.version = Version(version + 1);
+            if let Parsed::Read(status) = &mut object.status {
+                Arc::make_mut(status).conditions = words.conditions;
+            }
+            ledger.handle(NOW, Command::LimitSeen(Box::new(object.clone())));
+            assert_eq!(only_words(&mut ledger), None);
+        }
+    }
+
+    /// Returns the pending conditions-only write, asserting that no full status is written.
+    fn only_words(ledger: &mut Ledger) -> Option<LimitWords> {
+        let effects = std::iter::from_fn(|| ledger.poll_effect());
+        let mut words = effects.filter_map(|effect| match effect {
+            Effect::DescribeLimit(words) => Some(*words),
+            Effect::WriteStatus(write) => panic!("{write:?}"),
+            _ => None,
+        });
+        let first = words.next();
+        assert_eq!(words.next(), None, "once");
+        first
+    }
+}

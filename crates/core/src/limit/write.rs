@@ -214,8 +214,8 @@ impl Limit {
             }
         }
         if context.purpose == Purpose::CountRunning {
-            // An earlier write may have added running holders without raising `last_token`, because the limit was
-            // over its capacity.
+            // An earlier write may have added running holders without raising `last_token`,
+            // because the limit was over its capacity.
             let held = next.entries().map(|lease| lease.token);
             // If the recount reused a list, this is the first write to record the token floor.
             let begin = self.token_floor(floor, context.latest);
