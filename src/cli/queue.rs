@@ -12,7 +12,7 @@ use crate::cli::look::told::told;
 use crate::cli::look::{Named, Scope, limits, request, rows, words};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::table::{Cell, Table, Tone};
-use crate::ledger::{HolderKind, LimitKey, Micros, Span, Told, Waiter};
+use crate::ledger::{HolderKind, LimitKey, Micros, Reason, RequestPhase, Span, Told, Waiter};
 
 /// The time within which a healthy controller grants free slots.
 const GRANTED_WITHIN: Span = Span::seconds(3);
@@ -174,7 +174,9 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
 fn should_be_gone(snapshot: &Snapshot, waiter: &Waiter) -> bool {
     let told = snapshot.ledger.told(&waiter.uid, |_| true);
     snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
-        && told.is_some_and(|it| it.state != "Waiting" || it.reason == "LimitPending")
+        && told.is_some_and(|it| {
+            it.phase() != RequestPhase::Waiting || it.reason() == Reason::LimitPending
+        })
 }
 
 fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) -> String {

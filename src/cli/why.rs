@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use crate::cli::error::CliError;
 use crate::cli::look::controllers::is_idle;
 pub(super) use crate::cli::look::explain::Answer;
-use crate::cli::look::explain::{answer, holders, how, rollout};
+use crate::cli::look::explain::{State, answer, holders, how, rollout};
 use crate::cli::look::request::RequestRead;
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::{Scope, kind, target, words};
@@ -66,7 +66,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         snapshot.hear(&server, [pod]).await;
     }
     let mut answer = answer(&read, &snapshot);
-    if !is_idle(&answer.reason) {
+    if !is_idle(answer.reason()) {
         let warnings = snapshot.controllers.warnings([answer.namespace.as_str()]);
         answer.notes.splice(0..0, warnings);
     }
@@ -74,7 +74,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if let Some(remedy) = rollout::advice(&server, &read, &snapshot).await {
         answer.message.push_str(&remedy);
     }
-    if answer.state == "Waiting" {
+    if answer.state == State::Waiting {
         let blocking = holders::blocking(&server, &read, &snapshot).await;
         answer.message.extend(blocking);
     } else {

@@ -180,7 +180,7 @@ impl Picture {
         let waiting = requests.filter(|it| !it.is_gate_open());
         let shown = limits.map(|it| it.namespace.as_str());
         let shown = shown.chain(waiting.map(|it| it.namespace.as_str()));
-        let shown = shown.filter(|it| namespace.is_none_or(|of| of == *it));
+        let shown = shown.filter(|it| namespace.is_none_or(|selected| selected == *it));
         self.snapshot.controllers.warnings(shown.chain(namespace))
     }
 

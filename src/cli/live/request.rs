@@ -8,9 +8,9 @@ use serde::Serialize;
 use super::picture::Picture;
 use super::rates::taken;
 use super::request_row::{self, RequestRow};
-use crate::cli::look::explain::{self, Answer};
+use crate::cli::look::explain::{self, Answer, State};
 use crate::cli::look::request::RequestRead;
-use crate::ledger::{LimitKey, LimitKind, lacks_room};
+use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// The details of one pod, claim or Job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -45,10 +45,10 @@ impl Why {
 pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
     let mut answer = explain::answer(read, &picture.snapshot);
     let (how, _) = explain::how(&answer, picture.snapshot.now, read);
-    let lacking = lacking(picture, read, &answer.reason);
+    let lacking = lacking(picture, read, answer.reason());
     let (brief, holders) = lacking.unwrap_or_default();
     let advice = picture.advice.get(&read.view.uid);
-    let advice = advice.filter(|_| answer.state == "Waiting");
+    let advice = advice.filter(|_| answer.state == State::Waiting);
     answer.message.push_str(advice.map_or("", String::as_str));
     Why {
         how,
@@ -65,13 +65,12 @@ pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
 fn lacking(
     picture: &Picture,
     read: &RequestRead,
-    reason: &str,
+    reason: Reason,
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
     let (ledger, uid) = (&picture.snapshot.ledger, &read.view.uid);
     let told = ledger.told(uid, |limit| !picture.snapshot.is_partly_read(limit))?;
-    let key = told
-        .limit
-        .filter(|_| told.reason == reason && lacks_room(reason))?;
+    let is_shortfall = told.reason() == reason && reason.is_capacity();
+    let key = told.limit.filter(|_| is_shortfall)?;
     let limit = picture.snapshot.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
@@ -87,7 +86,7 @@ fn lacking(
     if key.kind == LimitKind::Limit {
         brief.push(format!("{} of {} in use", taken(limit), spec.capacity));
     }
-    if reason == "SlotsReserved" {
+    if reason == Reason::SlotsReserved {
         brief.push(told.brief);
     }
     brief.extend(place(picture, &key, read));

@@ -10,7 +10,7 @@ use crate::cli::look::request::RequestRead;
 use crate::cli::look::rows;
 use crate::cli::look::told::told;
 use crate::cli::look::words::{self, Time};
-use crate::ledger::{Amount, LimitKey, LimitObject, RequestState, Told, Waiter, lacks_room};
+use crate::ledger::{Amount, LimitKey, LimitObject, RequestPhase, RequestState, Told, Waiter};
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
 pub(in crate::cli) const ROWS_MAX: usize = 200;
@@ -143,7 +143,7 @@ pub(super) fn queue(picture: &Picture, limit: &LimitKey) -> Vec<RequestRow> {
             break;
         }
         let told = told(&picture.snapshot, &waiter.uid).unwrap_or_else(Told::just_come);
-        let says_more = told.state == "Waiting" && !lacks_room(&told.reason);
+        let says_more = told.phase() == RequestPhase::Waiting && !told.reason().is_capacity();
         let person = RequestRow {
             slots,
             mode,
@@ -174,7 +174,7 @@ fn note(waiter: &Waiter, limit: &LimitKey) -> Option<String> {
 /// Returns whether two requests are waiting for the same thing for the same reason.
 fn are_alike(left: &Waiter, right: &Waiter) -> bool {
     let reason = |it: &Waiter| match &it.state {
-        RequestState::Waiting(cause) => cause.clone().filter(|cause| !lacks_room(cause.reason())),
+        RequestState::Waiting(cause) => cause.clone().filter(|cause| !cause.code().is_capacity()),
         RequestState::Granting | RequestState::Aborting | RequestState::Held => None,
     };
     left.namespace == right.namespace

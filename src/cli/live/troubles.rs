@@ -13,7 +13,7 @@ use crate::cli::look::remedy;
 use crate::cli::look::target::anywhere;
 use crate::cli::look::told::told;
 use crate::cli::look::words::Time;
-use crate::ledger::{Condition, LimitKey, LimitObject, Name, Trouble};
+use crate::ledger::{Condition, LimitKey, LimitObject, Name, Reason, Trouble};
 
 /// The subject of the problem that no controller is responding.
 const EVERYTHING: &str = "All waiting requests";
@@ -54,14 +54,16 @@ pub(super) fn troubles(picture: &Picture, namespace: Option<&str>) -> Vec<Troubl
 /// Groups the requests whose updates the API server rejects, based on their latest events. The
 /// ledger cannot detect these.
 fn refused(picture: &Picture) -> impl Iterator<Item = Trouble> {
-    let mut groups: BTreeMap<(&Name, &str), Trouble> = BTreeMap::new();
+    let mut groups: BTreeMap<(&Name, Reason), Trouble> = BTreeMap::new();
     let requests = picture.snapshot.requests.values().map(|it| &it.view);
     for view in requests.filter(|it| !it.is_gate_open()) {
         let said = picture.snapshot.said(&view.uid);
-        let said = said.and_then(|said| REFUSALS.into_iter().find(|it| *it == said.0));
-        let Some(reason) = said else { continue };
+        let reason = said.map(|it| Reason::parse(&it.0));
+        let Some(reason) = reason.filter(|it| REFUSALS.contains(it)) else {
+            continue;
+        };
         let group = groups.entry((&view.namespace, reason));
-        let group = group.or_insert_with(|| Trouble::of(view, reason, None));
+        let group = group.or_insert_with(|| Trouble::of(view, reason.as_str(), None));
         group.add(view);
     }
     groups.into_values()
@@ -119,7 +121,7 @@ fn of_limit(object: &LimitObject, condition: &Condition, command: String) -> Tro
 fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
     let first = picture.snapshot.requests.get(&group.first)?;
     let told = told(&picture.snapshot, &group.first)?;
-    if is_idle(&told.reason) {
+    if is_idle(told.reason()) {
         // This affects every request, so it is reported only once.
         return None;
     }
@@ -128,7 +130,7 @@ fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
         1 => format!("{} {}/{}", person.kind, person.namespace, person.name),
         many => format!("{many} pods and claims in {}", group.namespace),
     };
-    let helps = remedy::command(&told.reason, &group.first, &picture.snapshot);
+    let helps = remedy::command(told.reason(), &group.first, &picture.snapshot);
     let explains = || format!("sluice why {} -n {}", person.short(), person.namespace);
     Some(TroubleRow {
         who,
@@ -153,7 +155,7 @@ fn unanswered(picture: &Picture, namespace: Option<&str>) -> Option<TroubleRow> 
     });
     let first = waiting.min_by_key(|it| it.view.arrival)?;
     let told = told(snapshot, &first.view.uid)?;
-    (told.reason == "NoController").then(|| TroubleRow {
+    (told.reason() == Reason::NoController).then(|| TroubleRow {
         who: EVERYTHING.to_owned(),
         command: "sluice check".to_owned(),
         first: request_row::found(picture, first),

@@ -122,7 +122,7 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
     assert_eq!(lost.command.as_deref(), Some(helps));
     let huge = why(&picture, "huge").answer;
     assert_eq!(huge.command, None);
-    let asked = "it asks for 8 slots of limit team/gpu, which has 2; ask for fewer";
+    let asked = "requested 8 slots of limit team/gpu, which has 2; request fewer";
     assert!(huge.message.starts_with(asked), "{}", huge.message);
     assert_eq!(why(&picture, "patient").answer.command, None);
 }
@@ -136,11 +136,11 @@ fn a_typing_error_is_corrected_and_gets_no_second_limit() {
     ];
     let lock = |name: &str| json!({"sluice.dev/locks": name});
     for (asked, meant) in [
-        (slots("chekout-db"), "checkout-db does: correct the name"),
+        (slots("chekout-db"), "did you mean checkout-db?"),
         (slots("checkout-db:2"), "write checkout-db=2"),
         (slots("2"), "write NAME=2"),
-        (slots("deploy"), "there is a lock of that name"),
-        (lock("checkout-db"), "there is a limit of that name"),
+        (slots("deploy"), "a lock with that name exists"),
+        (lock("checkout-db"), "a limit with that name exists"),
     ] {
         let pods = [waiting("a", 1, asked)];
         let picture = picture(&objects, &pods);

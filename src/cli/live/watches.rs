@@ -287,7 +287,7 @@ impl Live {
         let watch = move || lists::watch_pages(api.clone(), selected.clone(), PAGE_SIZE);
         let (known, changed) = (self.known.clone(), self.changed.clone());
         let mut again = self.again.subscribe();
-        let mut shown = Shown::of(&mut known.lock(), source.0, shelf);
+        let mut reflector = Shown::of(&mut known.lock(), source.0, shelf);
         self.tasks.spawn(async move {
             let mut events = watch();
             loop {
@@ -302,7 +302,7 @@ impl Live {
                 let Some(event) = event else { return };
                 // Parse before locking: parsing takes longer than storing, and the views need the lock too.
                 let event = event.map(|event| understood(event, &read));
-                if shown.keep(&mut known.lock(), event) {
+                if reflector.keep(&mut known.lock(), event) {
                     changed.send_replace(());
                 }
             }

@@ -43,11 +43,10 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
 
 /// Returns the display phase of a claim: the status phase, refined by `Releasing` and `Reusable`.
 fn phase(view: &RequestView) -> String {
-    let word = view.claim.as_ref().map(|it| (it.phase.word(), it.release));
-    match word {
-        Some(("Pending" | "Granted", true)) => "Releasing",
-        Some(("Granted", false)) if view.reuse().is_some() => "Reusable",
-        Some((word, _)) => word,
+    match view.claim.as_ref().map(|it| (it.phase, it.release)) {
+        Some((ClaimPhase::Pending | ClaimPhase::Granted, true)) => "Releasing",
+        Some((ClaimPhase::Granted, false)) if view.reuse().is_some() => "Reusable",
+        Some((phase, _)) => phase.word(),
         None => "Unknown",
     }
     .to_owned()

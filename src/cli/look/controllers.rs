@@ -19,10 +19,8 @@ use kube::core::GroupVersionKind;
 use super::{Server, words};
 use crate::client::ServerClock;
 use crate::election::{self, Record};
-use crate::ledger::Micros;
+use crate::ledger::{Micros, Reason};
 
-/// Reason of a request in a namespace that no controller serves.
-pub(in crate::cli) const UNSERVED: &str = "NamespaceNotServed";
 /// The label selector for the controller Deployment of any release.
 const LABELS: &str = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=controller";
 /// The namespace and name of the Lease if the chart is installed as documented.
@@ -159,8 +157,8 @@ pub(in crate::cli) fn ungate(namespaces: &str) -> String {
 }
 
 /// Returns whether `reason` means that no controller is handling the request.
-pub(in crate::cli) fn is_idle(reason: &str) -> bool {
-    ["NoController", UNSERVED].contains(&reason)
+pub(in crate::cli) fn is_idle(reason: Reason) -> bool {
+    matches!(reason, Reason::NoController | Reason::NamespaceNotServed)
 }
 
 /// The controller Deployment of a release.

@@ -14,7 +14,7 @@ use kube::api::{Api, ListParams};
 use super::request::READS_MAX;
 use crate::api::names;
 use crate::cli::table::printable;
-use crate::ledger::{Name, Uid};
+use crate::ledger::{Name, Reason, Uid};
 
 /// The maximum number of pods to read events for in one call. Each pod costs one API request.
 const HEARD_MAX: usize = 32;
@@ -22,7 +22,7 @@ const HEARD_MAX: usize = 32;
 const LISTED_MAX: u32 = 500;
 
 /// The reasons for writes that the API server rejected. These are visible only in events.
-pub(in crate::cli) const REFUSALS: [&str; 2] = ["RevealRefused", "AbortRefused"];
+pub(in crate::cli) const REFUSALS: [Reason; 2] = [Reason::RevealRefused, Reason::AbortRefused];
 
 /// A CamelCase reason and a message.
 pub(in crate::cli) type Word = (String, String);
@@ -80,7 +80,7 @@ fn newest(events: Vec<Event>) -> Option<Word> {
     let ours = events
         .into_iter()
         .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))
-        .filter(|it| it.reason.as_deref() != Some("Pending"));
+        .filter(|it| it.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
     let last = ours.max_by_key(|it| {
         let exactly = it.event_time.as_ref().map(|at| at.0);
         exactly.or_else(|| it.last_timestamp.as_ref().map(|at| at.0))

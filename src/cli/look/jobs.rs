@@ -18,7 +18,7 @@ use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::table::printable;
 use crate::controller::translate::{self, JobWire, LeftAlone, Starter};
-use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, RequestView};
+use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, Reason, RequestView};
 
 /// The values of PriorityClasses by name. The default class is also listed under an empty name.
 pub(in crate::cli) type Classes = BTreeMap<String, i32>;
@@ -109,7 +109,7 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
     let failed = failed(object)?;
     if view.attempt == Some(Attempt::TimedOut) {
         let (reason, why) = gave_up(view);
-        return Some((reason.to_owned(), why.to_owned()));
+        return Some((reason.to_string(), why.to_owned()));
     }
     let text = |field: &str| printable(failed[field].as_str().unwrap_or_default());
     Some((text("reason"), text("message")))
@@ -117,19 +117,22 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
 
 /// Infers why a Job stopped waiting from its annotations. The event has the exact reason, but
 /// expires after an hour.
-fn gave_up(view: &RequestView) -> (&'static str, &'static str) {
+fn gave_up(view: &RequestView) -> (Reason, &'static str) {
     let (fails, latest) = match &view.ask {
         Ask::Wants(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
         Ask::Bad(_) => (true, false),
     };
     match (fails, latest) {
-        (_, false) => ("SlotTimeout", "it waited longer than sluice.dev/timeout"),
+        (_, false) => (
+            Reason::SlotTimeout,
+            "it waited longer than sluice.dev/timeout",
+        ),
         (false, true) => (
-            "Superseded",
+            Reason::Superseded,
             "a newer request replaced it (sluice.dev/only-latest)",
         ),
         (true, true) => (
-            "SlotTimeout",
+            Reason::SlotTimeout,
             "it waited longer than sluice.dev/timeout, or a newer request replaced it (sluice.dev/only-latest)",
         ),
     }

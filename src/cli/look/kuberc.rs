@@ -127,8 +127,8 @@ fn found(program: &str, path: &OsStr) -> Option<PathBuf> {
     }
     let mut files = std::env::split_paths(path).map(|folder| folder.join(program));
     files.find(|file| {
-        let found = file.metadata();
-        found.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+        let metadata = file.metadata();
+        metadata.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
     })
 }
 

@@ -4,34 +4,34 @@
 //! such as creating a second limit under a misspelled name, or raising a limit for one oversized
 //! request. Tested in `live/views_tests.rs`.
 
-use super::controllers::{UNSERVED, ungate};
+use super::controllers::ungate;
 use super::snapshot::Snapshot;
 use super::target::anywhere;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, Uid};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, Reason, Uid};
 
 /// Returns the command that resolves `reason`, if a single command does.
-pub(in crate::cli) fn command(reason: &str, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
+pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
     let view = snapshot.requests.get(uid).map(|it| &it.view);
-    if reason == UNSERVED {
+    if reason == Reason::NamespaceNotServed {
         let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
         return Some(ungate(waits.namespace.as_str()));
     }
     let told = snapshot.ledger.told(uid, |_| true)?;
-    let key = told.limit.as_ref().filter(|_| told.reason == reason)?;
+    let key = told.limit.as_ref().filter(|_| told.reason() == reason)?;
     let limit = snapshot.limits.get(key);
     let namespace = view.map_or(&key.namespace, |it| &it.namespace);
     match reason {
-        "LimitNotFound" if snapshot.ledger.is_mistaken(key, namespace) => None,
-        "LimitNotFound" if says_more(snapshot, uid, key, &told.message) => None,
-        "LimitNotFound" if key.kind == LimitKind::Lock => {
+        Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
+        Reason::LimitNotFound if says_more(snapshot, uid, key, &told.message) => None,
+        Reason::LimitNotFound if key.kind == LimitKind::Lock => {
             Some(format!("sluice create {}", anywhere(key)))
         }
-        "LimitNotFound" => Some(format!(
+        Reason::LimitNotFound => Some(format!(
             "sluice create {} --slots N -n {}",
             key.short(),
             key.namespace
         )),
-        "LimitQuarantined" if limit.is_some_and(|it| it.set_aside.is_some()) => {
+        Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
             Some(format!("sluice quarantine {} --end", anywhere(key)))
         }
         _ => None,

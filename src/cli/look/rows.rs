@@ -4,11 +4,11 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::controllers::{Pulse, UNSERVED};
+use super::controllers::Pulse;
 use super::request::{self, Facts};
 use super::words;
 use crate::cli::table::{Cell, Table, Tone};
-use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed};
+use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
 
 /// Summary of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
@@ -162,10 +162,10 @@ impl LimitRow {
     pub(in crate::cli) fn under(mut self, pulse: &Pulse) -> Self {
         let reason = match pulse {
             Pulse::Leads(..) | Pulse::Unknown => return self,
-            Pulse::Silent(_) => "NoController",
-            Pulse::Unserved => UNSERVED,
+            Pulse::Silent(_) => Reason::NoController,
+            Pulse::Unserved => Reason::NamespaceNotServed,
         };
-        (self.ready, self.reason) = (None, reason.to_owned());
+        (self.ready, self.reason) = (None, reason.to_string());
         self
     }
 

@@ -21,7 +21,7 @@ use crate::cli::objects::list_all;
 use crate::controller::translate::label_map;
 use crate::ledger::{
     Admits, ClaimOptions, Command, Ledger, LimitKey, LimitKind, LimitObject, MemoryBounds, Micros,
-    Name, Now, Options, RequestView, Tick, Uid, is_missing,
+    Name, Now, Options, Reason, RequestView, Tick, Uid,
 };
 
 /// Labels by namespace.
@@ -182,7 +182,9 @@ impl Snapshot {
     pub(in crate::cli) fn said_of_missing(&self, uid: &Uid, missing: &LimitKey) -> Option<&str> {
         self.rights.only.as_ref()?;
         let (reason, message) = self.said(uid)?;
-        let is_it = is_missing(reason) && message.starts_with(&missing.to_string());
+        // Events have no field for the limit, but every `LimitNotFound` message starts with it.
+        let is_it = Reason::parse(reason) == Reason::LimitNotFound
+            && message.starts_with(&missing.to_string());
         is_it.then_some(message.as_str())
     }
 

@@ -4,13 +4,12 @@
 //! the controller's last message is used, or the cause is reported as unknown. Tested in
 //! `explain/tests.rs`.
 
-use super::controllers::{Pulse, UNSERVED, is_idle, no_leader, no_service};
+use super::controllers::{Pulse, is_idle, no_leader, no_service};
 use super::snapshot::Snapshot;
 use super::waiting::Unseen;
 use super::{limits, rows, words};
 use crate::ledger::{
-    Admits, LimitKey, LimitObject, Micros, Span, Told, Uid, is_met_by_controllers, is_missing,
-    unread,
+    Admits, LimitKey, LimitObject, Micros, Reason, RequestPhase, Span, Told, Uid, unread,
 };
 
 /// The time within which a healthy controller counts a new request in the status of a limit or
@@ -21,32 +20,45 @@ const COUNTED_WITHIN: Span = Span::seconds(10);
 /// created or deleted.
 pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
     let (namespace, pulse) = pulse(snapshot, uid);
-    let told = seen(snapshot, uid, &pulse)?;
-    let is_granted = || matches!(told.state, "Granting" | "Aborting");
+    let status = seen(snapshot, uid, &pulse)?;
+    let is_granted = || {
+        matches!(
+            status.phase(),
+            RequestPhase::Granting | RequestPhase::Aborting
+        )
+    };
     Some(match pulse {
-        _ if told.state == "Held" => told,
-        Pulse::Unserved => word(&told, UNSERVED, &no_service(&namespace)),
+        _ if status.phase() == RequestPhase::Held => status,
+        Pulse::Unserved => with_reason(
+            &status,
+            Reason::NamespaceNotServed.as_str(),
+            &no_service(&namespace),
+        ),
         // The user can fix such a request without waiting for a controller.
-        Pulse::Silent(_) if told.needs_attention && told.reason != "NoController" => told,
-        Pulse::Silent(since) => word(&told, "NoController", &no_leader(since)),
+        Pulse::Silent(_) if status.needs_attention && status.reason() != Reason::NoController => {
+            status
+        }
+        Pulse::Silent(since) => {
+            with_reason(&status, Reason::NoController.as_str(), &no_leader(since))
+        }
         Pulse::Leads(..) | Pulse::Unknown if is_granted() => match recorded(snapshot, uid) {
             Some(since) => Told {
                 message: format!(
                     "its slots were recorded at {}, but its gate is still closed; usually an admission policy or webhook is denying updates to it. Check the controller log for details",
                     words::moment(since)
                 ),
-                ..told
+                ..status
             },
-            None if pulse == Pulse::Unknown && told.state == "Granting" => Told {
+            None if pulse == Pulse::Unknown && status.phase() == RequestPhase::Granting => Told {
                 message: format!(
                     "{}, provided that a controller is running (you do not have permission to check)",
-                    told.message
+                    status.message
                 ),
-                ..told
+                ..status
             },
-            None => told,
+            None => status,
         },
-        Pulse::Leads(..) | Pulse::Unknown => told,
+        Pulse::Leads(..) | Pulse::Unknown => status,
     })
 }
 
@@ -83,40 +95,49 @@ fn recorded(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
 /// Derives the status from limits, requests and events.
 fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
-    let told = snapshot.ledger.told(uid, knows_all)?;
+    let status = snapshot.ledger.told(uid, knows_all)?;
     let said = snapshot.said(uid).filter(|it| !it.0.is_empty());
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
-    if told.state == "Waiting" && told.limit.is_none() && told.reason != "Pending" {
-        return Some(told);
+    if status.phase() == RequestPhase::Waiting
+        && status.limit.is_none()
+        && status.reason() != Reason::Pending
+    {
+        return Some(status);
     }
     let selects = |limit: &LimitKey| snapshot.limits.get(limit).is_some_and(limits::selects);
-    let unlabelled = told.limit.clone().filter(|limit| {
-        snapshot.rights.lacks_labels && told.reason == "NamespaceNotAllowed" && selects(limit)
+    let unlabelled = status.limit.clone().filter(|limit| {
+        snapshot.rights.lacks_labels
+            && status.reason() == Reason::NamespaceNotAllowed
+            && selects(limit)
     });
     if let Some(hidden) = hidden(snapshot, uid).or(unlabelled) {
         return Some(match said {
-            Some((reason, message)) => word(&told, reason, message),
-            None => word(&told, "LimitNotReadable", &unread(&hidden.to_string())),
+            Some((reason, message)) => with_reason(&status, reason, message),
+            None => with_reason(
+                &status,
+                Reason::LimitNotReadable.as_str(),
+                &unread(&hidden.to_string()),
+            ),
         });
     }
     // No limit counts a request whose updates the API server rejects, so this must precede the
     // check for an unresponsive controller.
     if let Some((reason, message)) = said
-        && is_met_by_controllers(reason)
+        && Reason::parse(reason).is_controller_only()
     {
-        return Some(word(&told, reason, message));
+        return Some(with_reason(&status, reason, message));
     }
-    if is_missing(&told.reason)
-        && let Some(missing) = &told.limit
+    if status.reason() == Reason::LimitNotFound
+        && let Some(missing) = &status.limit
         && let Some(message) = snapshot.said_of_missing(uid, missing)
     {
         return Some(Told {
             brief: message.to_owned(),
             message: message.to_owned(),
-            ..told
+            ..status
         });
     }
-    if is_unanswered(snapshot, uid, &told) {
+    if is_unanswered(snapshot, uid, &status) {
         let message = match pulse {
             Pulse::Leads(..) => {
                 "a leader is elected, but has not counted this request; check the controller log"
@@ -125,9 +146,9 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
                 "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
             }
         };
-        return Some(word(&told, "NoController", message));
+        return Some(with_reason(&status, Reason::NoController.as_str(), message));
     }
-    Some(told)
+    Some(status)
 }
 
 /// Returns one of the request's limits or locks that the user cannot read, if any.
@@ -136,14 +157,17 @@ pub(in crate::cli) fn hidden(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey>
     names.into_iter().find(|limit| !snapshot.has_read(limit))
 }
 
-fn word(told: &Told, reason: &str, message: &str) -> Told {
+/// Replaces the reason and message. `reason` is a string because it may come from a newer
+/// controller.
+fn with_reason(status: &Told, reason: &str, message: &str) -> Told {
+    let parsed = Reason::parse(reason);
     Told {
-        state: "Waiting",
+        state: RequestPhase::Waiting.as_str(),
         reason: reason.to_owned().into(),
         brief: message.to_owned(),
         message: message.to_owned(),
-        needs_attention: is_met_by_controllers(reason) || is_idle(reason),
-        limit: told.limit.clone(),
+        needs_attention: parsed.is_controller_only() || is_idle(parsed),
+        limit: status.limit.clone(),
     }
 }
 
@@ -152,13 +176,13 @@ fn word(told: &Told, reason: &str, message: &str) -> Told {
 /// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
 /// blocking limit or lock has neither a waiting count nor a lease for it. If no single limit blocks
 /// the request, this must hold for all of its limits.
-fn is_unanswered(snapshot: &Snapshot, uid: &Uid, told: &Told) -> bool {
+fn is_unanswered(snapshot: &Snapshot, uid: &Uid, status: &Told) -> bool {
     let counts = |limit: &LimitObject| {
-        let status = limit.status.read();
-        status.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
+        let stored = limit.status.read();
+        stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
     };
     let demand = snapshot.ledger.demand(uid);
-    let waits_for = |key: &LimitKey| told.limit.as_ref().is_none_or(|it| it == key);
+    let waits_for = |key: &LimitKey| status.limit.as_ref().is_none_or(|it| it == key);
     let keys = demand.iter().map(|(key, _)| key);
     let mut limits = keys
         .filter(|key| waits_for(key))

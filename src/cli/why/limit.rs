@@ -4,12 +4,11 @@
 use serde::Serialize;
 
 use crate::cli::error::CliError;
-use crate::cli::look::explain::holders::AWAITING_PROOF;
 use crate::cli::look::target::anywhere;
 use crate::cli::look::{Server, kind, limits, rows, unhealthy, words};
 use crate::cli::output::{self, Output};
 use crate::cli::table::printable;
-use crate::ledger::{LimitKey, Micros};
+use crate::ledger::{LimitKey, Micros, Reason};
 
 /// The output for a limit or lock.
 #[derive(Debug, Serialize)]
@@ -43,8 +42,8 @@ pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Res
         namespace: row.namespace,
         name: row.name,
         reason: match report.unhealthy.iter().any(|it| it.needs_proof) {
-            true => AWAITING_PROOF.to_owned(),
-            false if row.reason.is_empty() => "NoController".to_owned(),
+            true => Reason::AwaitingProof.to_string(),
+            false if row.reason.is_empty() => Reason::NoController.to_string(),
             false => row.reason,
         },
         message: lines.join("; "),

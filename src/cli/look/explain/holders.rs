@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::Answer;
+use super::{Answer, State};
 use crate::cli::look::health::Severity;
 use crate::cli::look::request::RequestRead;
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::unhealthy::{self, Unhealthy};
 use crate::cli::look::{Server, limits, rows};
-use crate::ledger::{LimitKey, LimitObject, Micros, Uid};
-
-/// The reason of a holder whose slots stay held until its termination is proven.
-pub(in crate::cli) const AWAITING_PROOF: &str = "AwaitingProof";
+use crate::ledger::{LimitKey, LimitObject, Micros, Reason, Uid};
 
 /// Describes the holders that may be blocking a waiting request, as a suffix for its message.
 pub(in crate::cli) async fn blocking(
@@ -50,13 +47,13 @@ pub(in crate::cli) async fn add_to_holder(
     let only = (!is_workload).then_some(uid);
     let mut found = inspect(server, &existing(snapshot, &keys), only).await;
     let is_own = |it: &Unhealthy| it.lease.uid == *uid;
-    found.retain(|it| it.needs_proof || is_own(it) && answer.state == "Held");
+    found.retain(|it| it.needs_proof || is_own(it) && answer.state == State::Held);
     let is_unconfirmed = |it: &Unhealthy| it.problem.severity == Severity::Unconfirmed;
     if found
         .iter()
         .any(|it| is_own(it) && it.needs_proof && is_unconfirmed(it))
     {
-        answer.reason = AWAITING_PROOF.into();
+        answer.reason = Reason::AwaitingProof.as_str().into();
     }
     answer.message.push_str(&suffix(&found));
 }

@@ -204,7 +204,7 @@ mod tests {
 
     /// Returns the advice when `running` pods hold slots, all with either the waiting pod's
     /// template or an earlier one.
-    fn said(replicas: u32, strategy: Value, running: u64, is_same: bool) -> Option<String> {
+    fn advice_for(replicas: u32, strategy: Value, running: u64, is_same: bool) -> Option<String> {
         let spec =
             json!({"replicas": replicas, "strategy": strategy, "selector": {}, "template": {}});
         let deployment = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
@@ -264,12 +264,15 @@ mod tests {
                 Some("--replicas=2`, or add slots to the limit: `sluice set slots gpu 6 -n ns`"),
             ),
         ] {
-            let said = said(replicas, strategy.clone(), running, is_same);
+            let advice = advice_for(replicas, strategy.clone(), running, is_same);
             let good = match expected {
-                Some(part) => said.as_deref().is_some_and(|it| it.contains(part)),
-                None => said.is_none(),
+                Some(part) => advice.as_deref().is_some_and(|it| it.contains(part)),
+                None => advice.is_none(),
             };
-            assert!(good, "{replicas} {strategy} {running} {is_same}: {said:?}");
+            assert!(
+                good,
+                "{replicas} {strategy} {running} {is_same}: {advice:?}"
+            );
         }
     }
 }

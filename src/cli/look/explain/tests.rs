@@ -11,15 +11,15 @@ use crate::cli::samples::{self, limit, snapshot, waiting};
 impl Answer {
     /// Asserts the state and the reason, and that the message contains `part`.
     #[track_caller]
-    fn says(&self, state: &str, reason: &str, part: &str) {
-        let said = &self.message;
-        assert_eq!((self.state, &*self.reason), (state, reason), "{said}");
-        assert!(said.contains(part), "{said}");
+    fn says(&self, state: State, reason: &str, part: &str) {
+        let message = &self.message;
+        assert_eq!((self.state, &*self.reason), (state, reason), "{message}");
+        assert!(message.contains(part), "{message}");
     }
 }
 
 /// Explains the first of `pods`.
-fn said(objects: &[DynamicObject], pods: &[DynamicObject]) -> Answer {
+fn explain_first(objects: &[DynamicObject], pods: &[DynamicObject]) -> Answer {
     answer(&samples::pod(&pods[0]), &snapshot(objects, pods))
 }
 
@@ -51,8 +51,8 @@ fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
         waiting("first", 1, slots("gpu")),
         waiting("second", 2, slots("gpu")),
     ];
-    let answer = said(&[gpu], &pods);
-    answer.says("Waiting", "WaitingForSlots", "");
+    let answer = explain_first(&[gpu], &pods);
+    answer.says(State::Waiting, "WaitingForSlots", "");
     assert_eq!(
         answer.message,
         "limit team/gpu is full; 3 of 3 slots are held, 2 ahead; held in this namespace by a, b (2)"
@@ -61,6 +61,18 @@ fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
     assert_eq!(
         (part.position, part.of, part.in_use),
         (Some(3), Some(3), Some(3))
+    );
+}
+
+#[test]
+fn states_keep_their_names_in_json() {
+    use RequestPhase::{Aborting, Granting, Held, Waiting};
+    for phase in [Waiting, Granting, Aborting, Held] {
+        assert_eq!(json!(State::from(phase)), json!(phase.as_str()));
+    }
+    assert_eq!(
+        json!([State::Ended, State::NotOurs]),
+        json!(["Ended", "NotOurs"])
     );
 }
 
@@ -98,17 +110,17 @@ fn every_cause_has_its_sentence() {
         ("other/x", "LimitNotFound", "limit other/x does not exist"),
         ("small", "Granting", "they are being granted"),
     ] {
-        let answer = said(&objects, &[waiting("pod", 1, slots(asked))]);
+        let answer = explain_first(&objects, &[waiting("pod", 1, slots(asked))]);
         answer.says(answer.state, reason, sentence);
     }
     let mut timed_out = waiting("pod", 1, slots("small"));
     let annotations = timed_out.metadata.annotations.as_mut().unwrap();
     annotations.insert("sluice.dev/attempt".to_owned(), "timed-out".to_owned());
-    assert_eq!(said(&objects, &[timed_out]).reason, "SlotTimeout");
+    assert_eq!(explain_first(&objects, &[timed_out]).reason, "SlotTimeout");
     let mut leaving = waiting("pod", 1, slots("nowhere"));
     leaving.metadata.deletion_timestamp =
         Some(serde_json::from_value(json!("2026-11-21T10:05:00Z")).unwrap());
-    assert_eq!(said(&objects, &[leaving]).reason, "Deleting");
+    assert_eq!(explain_first(&objects, &[leaving]).reason, "Deleting");
 }
 
 #[test]
@@ -119,7 +131,7 @@ fn the_gates_of_other_controllers_are_named() {
         {"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}, {"name": "kueue.x-k8s.io/topology"},
     ]);
     let named = ". Other gates: kueue.x-k8s.io/admission, kueue.x-k8s.io/topology";
-    said(&[gpu], &[pod]).says("Waiting", "OtherGates", named);
+    explain_first(&[gpu], &[pod]).says(State::Waiting, "OtherGates", named);
 }
 
 #[test]
@@ -128,8 +140,12 @@ fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
     found.rights.only = Some(["team".to_owned()].into());
     let answer = answer(&samples::pod(&pod), &found);
-    answer.says("Waiting", "LimitNotReadable", "");
-    assert!(answer.message.starts_with("limit other/x may not be read"));
+    answer.says(State::Waiting, "LimitNotReadable", "");
+    assert!(
+        answer
+            .message
+            .starts_with("permission denied reading limit other/x")
+    );
 }
 
 /// The current time in these tests is 10:10.
@@ -138,7 +154,7 @@ fn a_controller_has_some_seconds_to_count_a_waiting_request() {
     let said_after = |minute: u32, count: i64| {
         let mut gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
         gpu.data["status"]["waiting"] = count.into();
-        said(&[gpu], &[waiting("pod", minute, slots("gpu"))]).reason
+        explain_first(&[gpu], &[waiting("pod", minute, slots("gpu"))]).reason
     };
     assert_eq!(said_after(10, 0), "WaitingForSlots");
     assert_eq!(said_after(9, 0), "NoController");
@@ -152,16 +168,16 @@ fn a_pod_that_started_without_a_missing_limit_holds_nothing() {
         "a",
         json!({"sluice.dev/slots": "x", "sluice.dev/granted": record}),
     );
-    let answer = said(&[], &[pod]);
-    answer.says("Held", "LimitIgnored", "");
+    let answer = explain_first(&[], &[pod]);
+    answer.says(State::Held, "LimitIgnored", "");
 }
 
 #[test]
 fn a_pod_without_our_label_is_shown_as_not_managed() {
     let mut pod = waiting("pod", 1, slots("gpu"));
     pod.metadata.labels = None;
-    let answer = said(&[], &[pod]);
-    answer.says("Waiting", "NotManaged", "label sluice.dev/managed");
+    let answer = explain_first(&[], &[pod]);
+    answer.says(State::Waiting, "NotManaged", "label sluice.dev/managed");
 }
 
 #[test]
@@ -169,8 +185,8 @@ fn a_running_pod_shows_what_it_holds() {
     let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1)]);
     let annotations = granted("gpu", "uid-ConcurrencyLimit-gpu");
     let pod = running("a", annotations.clone());
-    let answer = said(std::slice::from_ref(&gpu), &[pod]);
-    answer.says("Held", "SlotsGranted", "");
+    let answer = explain_first(std::slice::from_ref(&gpu), &[pod]);
+    answer.says(State::Held, "SlotsGranted", "");
     assert_eq!(
         answer.message,
         "it has held 1 slot of limit team/gpu since 2026-11-21T10:00:00Z, token 1"
@@ -181,14 +197,18 @@ fn a_running_pod_shows_what_it_holds() {
     taken.data["status"]["leases"] = json!([]);
     taken.metadata.annotations =
         Some([("sluice.dev/release".to_owned(), "uid-a".to_owned())].into());
-    let answer = said(&[taken], &[running("a", annotations.clone())]);
-    answer.says("Held", "NotCounted", "an operator released its slots");
+    let answer = explain_first(&[taken], &[running("a", annotations.clone())]);
+    answer.says(State::Held, "NotCounted", "an operator released its slots");
 
-    let answer = said(&[], &[running("a", annotations)]);
-    answer.says("Held", "NotCounted", "no longer exists");
+    let answer = explain_first(&[], &[running("a", annotations)]);
+    answer.says(State::Held, "NotCounted", "no longer exists");
 
-    let answer = said(&[gpu], &[running("past", slots("gpu"))]);
-    answer.says("Held", "NotCounted", "the admission policies were missing");
+    let answer = explain_first(&[gpu], &[running("past", slots("gpu"))]);
+    answer.says(
+        State::Held,
+        "NotCounted",
+        "the admission policies were missing",
+    );
 }
 
 #[test]
@@ -197,20 +217,20 @@ fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
     let gpu = limit("gpu", confirmed, &[("a", 1)]);
     let mut ended = running("a", slots("gpu"));
     ended.data["status"]["phase"] = "Failed".into();
-    let answer = said(&[gpu], &[ended.clone()]);
+    let answer = explain_first(&[gpu], &[ended.clone()]);
     answer.says(
-        "Ended",
+        State::Ended,
         "AwaitingProof",
         "until its termination is confirmed",
     );
-    let answer = said(&[], &[ended]);
+    let answer = explain_first(&[], &[ended]);
     assert_eq!(
         answer.message,
         "it has terminated (Failed) and holds nothing"
     );
 
-    let answer = said(&[], &[running("plain", json!({}))]);
-    answer.says("NotOurs", "AsksForNothing", "");
+    let answer = explain_first(&[], &[running("plain", json!({}))]);
+    answer.says(State::NotOurs, "AsksForNothing", "");
 }
 
 /// Explains a claim in a cluster that contains `objects`.
@@ -234,7 +254,7 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     let of = |status| samples::claim("c", 1, asks.clone(), status);
     let answer = said_of_claim(&[gpu()], of(json!({})));
     let held = "2 of 2 slots are held, 0 ahead";
-    answer.says("Waiting", "WaitingForSlots", held);
+    answer.says(State::Waiting, "WaitingForSlots", held);
     assert_eq!(answer.kind, "SlotClaim");
     assert_eq!(answer.holder.as_deref(), Some("host-1: import"));
 
@@ -245,19 +265,19 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     let granted = json!({"phase": "Granted", "attempt": 0, "grants": [grant],
                          "leaseDurationSeconds": 60, "lockDelaySeconds": 5});
     let answer = said_of_claim(&[held.clone()], of(granted.clone()));
-    answer.says("Held", "SlotsGranted", "token 1");
+    answer.says(State::Held, "SlotsGranted", "token 1");
 
     let mut back = of(granted.clone());
     back.data["spec"]["release"] = true.into();
     let answer = said_of_claim(&[held.clone()], back);
-    answer.says("Held", "Releasing", "");
+    answer.says(State::Held, "Releasing", "");
 
     let mut revoked = granted;
     revoked["phase"] = "Revoked".into();
     revoked["reason"] = "MaxHold".into();
     revoked["message"] = "it was held too long".into();
     let answer = said_of_claim(&[held], of(revoked));
-    answer.says("Ended", "MaxHold", "");
+    answer.says(State::Ended, "MaxHold", "");
     assert_eq!(
         answer.message,
         "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in use until its holder is guaranteed to have noticed (at most 68 s)"
@@ -266,7 +286,7 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     let denied = json!({"phase": "Denied", "reason": "LimitNotFound", "message": "limit team/x does not exist",
                         "attempt": 4_294_967_296_u64});
     let answer = said_of_claim(&[gpu()], of(denied));
-    answer.says("Ended", "LimitNotFound", "");
+    answer.says(State::Ended, "LimitNotFound", "");
 }
 
 /// The controller's message is used for causes that only the controller can observe, and for
@@ -309,9 +329,9 @@ fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
     let gpu = limit("gpu", json!({"slots": 1}), &[]);
     let mut pod = running("past", slots("team/gpu"));
     pod.metadata.namespace = Some("other".to_owned());
-    let answer = said(&[gpu], &[pod]);
+    let answer = explain_first(&[gpu], &[pod]);
     answer.says(
-        "Held",
+        State::Held,
         "NotCounted",
         "will not be: limit team/gpu does not serve this namespace",
     );
@@ -337,8 +357,8 @@ fn pods_that_failed_or_fit_on_no_node_say_why() {
     let mut pod = running("a", granted("gpu", "uid-ConcurrencyLimit-gpu"));
     pod.data["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}]});
-    let answer = said(&[gpu], &[pod]);
-    answer.says("Held", "SlotsGranted", "");
+    let answer = explain_first(&[gpu], &[pod]);
+    answer.says(State::Held, "SlotsGranted", "");
     assert!(
         answer
             .message

@@ -3,22 +3,23 @@
 
 use std::borrow::Cow;
 
+use super::State;
 use crate::cli::look::controllers::{Pulse, no_service};
 use crate::cli::look::request::{self, RequestRead};
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::told::{hidden, told};
 use crate::cli::look::{rows, words};
 use crate::ledger::{
-    Amount, ClaimView, HolderKind, Lease, LimitKey, LimitObject, Mode, NO_PODS, Parsed,
+    Amount, ClaimView, HolderKind, Lease, LimitKey, LimitObject, Mode, NO_PODS, Parsed, Reason,
     ReleasePolicy, Told, Uid,
 };
 
 /// The reasons for which a pod or Job stops waiting without a grant: it timed out, or a newer
 /// request replaced it.
-const GAVE_UP: [&str; 2] = ["SlotTimeout", "Superseded"];
+const GAVE_UP: [Reason; 2] = [Reason::SlotTimeout, Reason::Superseded];
 
 /// A state, a reason and a message.
-pub(super) type Verdict = (&'static str, Cow<'static, str>, String);
+pub(super) type Verdict = (State, Cow<'static, str>, String);
 
 /// Returns the state, reason and message of a pod, claim or Job.
 pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
@@ -29,7 +30,7 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         if let Some(why) = &pod.unscheduled {
             text.push_str(&format!("; the pod is unschedulable: {why}"));
         }
-        return ("NotOurs", "AsksForNothing".into(), text);
+        return (State::NotOurs, "AsksForNothing".into(), text);
     }
     if request::is_over(&pod.phase) {
         return match view.claim {
@@ -42,7 +43,7 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     }
     if !view.managed && view.job.is_some() {
         return (
-            "Waiting",
+            State::Waiting,
             "NotManaged".into(),
             "it is suspended but does not have the label sluice.dev/managed: \"true\", so it was either suspended by a user or created before Sluice was installed; resume or recreate it"
                 .to_owned(),
@@ -50,7 +51,7 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     }
     if !view.managed {
         return (
-            "Waiting",
+            State::Waiting,
             "NotManaged".into(),
             "it has the gate sluice.dev/slots but not the label sluice.dev/managed: \"true\" that controllers use to find pods; a controller adds the label at startup and every ten minutes"
                 .to_owned(),
@@ -61,14 +62,14 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
 
 fn waits(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     let mut told = told(snapshot, &pod.view.uid).unwrap_or_else(Told::just_come);
-    if told.reason == "OtherGates" && !pod.other_gates.is_empty() {
+    if told.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
         told.message = format!(
             "{}. Other gates: {}",
             told.message,
             pod.other_gates.join(", ")
         );
     }
-    (told.state, told.reason, told.message)
+    (told.phase().into(), told.reason, told.message)
 }
 
 fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
@@ -118,7 +119,7 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         && let Some(why) = unserved(snapshot, view.namespace.as_str())
     {
         return (
-            "Held",
+            State::Held,
             "NotCounted".into(),
             format!("it is not counted: {why}"),
         );
@@ -130,14 +131,14 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     }
     if text.is_empty() && view.granted.is_some() {
         return (
-            "Held",
+            State::Held,
             "LimitIgnored".into(),
             "it holds nothing: the limits and locks that it requests did not exist when it started (sluice.dev/if-missing: Ignore)"
                 .to_owned(),
         );
     }
     if text.is_empty() {
-        return ("Held", "NotCounted".into(), uncounted(pod, snapshot));
+        return (State::Held, "NotCounted".into(), uncounted(pod, snapshot));
     }
     if view.job.is_some_and(|job| job.suspended) {
         text.push(
@@ -155,7 +156,7 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         (false, true) => "SlotsGranted",
         (false, false) => "NotCounted",
     };
-    ("Held", reason.into(), text.join("; "))
+    (State::Held, reason.into(), text.join("; "))
 }
 
 /// Returns the warning for a namespace that is known to be unserved.
@@ -200,17 +201,17 @@ fn uncounted(pod: &RequestRead, snapshot: &Snapshot) -> String {
 fn held_by_claim(claim: &ClaimView, holds: &str) -> Verdict {
     match (claim.release, holds.is_empty()) {
         (true, true) => (
-            "Ended",
+            State::Ended,
             "Released".into(),
             "its holder has released it, and it holds nothing".to_owned(),
         ),
         (true, false) => (
-            "Held",
+            State::Held,
             "Releasing".into(),
             format!("its holder has released it, and a controller is freeing its slots; {holds}"),
         ),
         (false, _) => (
-            "Held",
+            State::Held,
             "NotCounted".into(),
             "it was granted but is not counted yet. A controller counts such claims at startup and every ten minutes"
                 .to_owned(),
@@ -241,7 +242,7 @@ fn ended_claim(read: &RequestRead, snapshot: &Snapshot) -> Verdict {
         ));
     }
     let reason = reason.unwrap_or_else(|| read.phase.clone());
-    ("Ended", reason.into(), text)
+    (State::Ended, reason.into(), text)
 }
 
 fn holds(key: &LimitKey, lease: &Lease) -> String {
@@ -286,7 +287,7 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         };
         let mut reason = "Ended";
         let heard = snapshot.heard.get(&pod.view.uid);
-        let heard = heard.filter(|it| GAVE_UP.contains(&it.0.as_str()));
+        let heard = heard.filter(|it| GAVE_UP.contains(&Reason::parse(&it.0)));
         let said = match pod.view.kind() {
             // A Job's status does not reliably show why it stopped waiting.
             HolderKind::Job => heard.or(pod.said.as_ref()),
@@ -295,12 +296,15 @@ fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
         };
         if let Some((word, why)) = said {
             text.push_str(&format!(". {word}: {why}"));
-            reason = GAVE_UP.into_iter().find(|it| it == word).unwrap_or(reason);
+            let parsed = Reason::parse(word);
+            if GAVE_UP.contains(&parsed) {
+                reason = parsed.as_str();
+            }
         }
-        return ("Ended", reason.into(), text);
+        return (State::Ended, reason.into(), text);
     }
     let text = format!("it has terminated ({phase}); {}", kept.join("; "));
-    ("Ended", super::holders::AWAITING_PROOF.into(), text)
+    (State::Ended, Reason::AwaitingProof.as_str().into(), text)
 }
 
 /// Returns all leases of a holder. The flag is true for leases in `status.adopted`.
