@@ -1,4 +1,4 @@
-//! The caller's side of an acquisition: it only waits for the answer of the I/O thread.
+//! The caller's side of an acquisition, which only waits for the I/O thread to report the result.
 
 use std::fmt;
 use std::pin::Pin;
@@ -18,16 +18,18 @@ use crate::hold::Hold;
 use crate::request::Request;
 use crate::reuse::{Kept, Offer};
 
-/// Longest wait of a single try for the controller's answer. A running controller answers within five seconds.
+/// How long a try-once request waits for the controller. A running controller responds within five
+/// seconds.
 const TRY_PATIENCE: Duration = Duration::from_secs(15);
-/// A shorter timeout may expire before the controller can respond at all, so such a request first tries once.
+/// A shorter timeout may expire before the controller can respond at all, so such a request starts
+/// with a try-once attempt.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long that first attempt waits for the controller.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause between tries. Each pause is made up to half longer or shorter at random.
+/// Delay between attempts, jittered by up to 50% in either direction.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// An acquisition under way. Dropping it gives the request up.
+/// The future returned by [`Request::acquire`]. Dropping it cancels the request.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -58,10 +60,19 @@ impl fmt::Debug for Acquisition {
 }
 
 impl Request {
-    /// Waits in the queue until everything that was asked for is granted.
+    /// Waits in the queue until all requested slots and locks are granted.
     ///
-    /// Dropping the future at any point gives the request up and leaves nothing behind: if a claim was already sent,
-    /// the SDK's own thread finds and releases it.
+    /// # Errors
+    ///
+    /// Fails if the timeout expires, the request is invalid or denied, or the server is
+    /// unavailable. See [`AcquireError`] for all cases.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future at any point cancels the request without leaking slots: if a claim was
+    /// already sent, the client's I/O thread finds and releases it.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -78,14 +89,27 @@ impl Request {
         })
     }
 
-    /// Tries once, and does not wait.
+    /// Acquires the slots only if they are free now, without waiting in the queue.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TryAcquireError::Full`] if the request cannot be granted immediately, and
+    /// [`TryAcquireError::Acquire`] for any other failure.
     pub async fn try_acquire(mut self) -> Result<Slots, TryAcquireError> {
         self.draft.timeout = Some(Duration::ZERO);
         wait(self).await.map_err(full_if_timed_out)
     }
 
-    /// Acquires the slots, runs the body and releases the slots. If the slots are lost, the body is cancelled (dropped
-    /// at its next await). An error or a panic of the body also releases the slots, and so does dropping this future.
+    /// Acquires the slots, runs `body`, and releases the slots.
+    ///
+    /// The slots are also released if `body` fails or panics, or if this future is dropped.
+    ///
+    /// # Errors
+    ///
+    /// If the slots are lost, `body` is cancelled (dropped at its next await point) and
+    /// [`RunError::Lost`] is returned. An error from `body` is returned as [`RunError::Body`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -110,22 +134,27 @@ impl Request {
                 ended = body => ended.map_err(RunError::Body),
             }
         };
-        // A body that blocks cannot be cancelled, so the result says that the slots were lost.
+        // A blocking body cannot be cancelled, so check for a loss again after it returns.
         let ended = match slots.check() {
             Ok(()) => ended,
             Err(loss) => Err(RunError::Lost(loss)),
         };
-        // The body has its result. If the release cannot be acknowledged, the lease expires by itself.
+        // A failed release does not change the body's result; the lease expires eventually.
         if let Err(error) = slots.release().await {
-            tracing::warn!(target: "sluice::client", %error, "released after a body, without an answer");
+            tracing::warn!(target: "sluice::client", %error, "failed to release slots after the body finished");
         }
         ended
     }
 }
 
 impl Client {
-    /// Takes over slots that were detached in this process or another. They are held from now on. Fails if their lease
-    /// has expired, or if they were resumed already.
+    /// Takes over slots that were detached with [`Slots::detach`], in this process or another.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the lease has expired or the claim has already been resumed.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -148,7 +177,7 @@ impl Client {
     }
 }
 
-/// Converts the error of a request that tried once.
+/// Converts the error of a try-once request, for which a timeout means that the slots are taken.
 pub(crate) fn full_if_timed_out(error: AcquireError) -> TryAcquireError {
     match error {
         AcquireError::Timeout {
@@ -171,7 +200,8 @@ async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
                 let waited = clock.now().at_most_since(started);
                 if left == 0 || waited >= patience {
                     let tries = retries.saturating_sub(left).saturating_add(1);
-                    let detail = format!("not free at any of {tries} tries: {detail}");
+                    let attempts = if tries == 1 { "attempt" } else { "attempts" };
+                    let detail = format!("not free after {tries} {attempts}: {detail}");
                     return Err(AcquireError::Timeout {
                         request,
                         waited,
@@ -192,9 +222,9 @@ async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
 /// How a request is sent.
 #[derive(Clone, Copy)]
 enum Attempt {
-    /// With its own timeout.
+    /// With the request's timeout.
     Normal,
-    /// Trying once, ahead of a wait for the rest of this short timeout.
+    /// As a try-once request, to be followed by a wait for the rest of this short timeout.
     First(Duration),
 }
 
@@ -223,7 +253,8 @@ async fn wait_briefly(mut request: Request, timeout: Duration) -> Result<Slots, 
     result
 }
 
-/// Begins the acquisition. Returns its guard before anything is granted. A request that asks for nothing counts as held.
+/// Starts the acquisition and returns its guard before anything is granted. An empty request is
+/// held immediately.
 fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
     let Some(plan) = request.draft.plan()? else {
         return Ok(PendingAcquire::held_already(Slots::nothing()));
@@ -263,8 +294,8 @@ fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireEr
     })
 }
 
-/// Chooses the way of an acquisition: decided at once by a store in this process, taken from a part of a rate, with a kept
-/// claim, or with a claim of its own.
+/// Routes an acquisition to an in-process store, a rate allotment, a pooled claim or a dedicated
+/// claim.
 fn begin_any(
     kept: &Arc<Kept>,
     mut request: AcquireRequest,
@@ -287,7 +318,7 @@ fn begin_any(
     }
 }
 
-/// Whether all limits that the request would create if they were missing are known to exist.
+/// Returns whether every limit that the request would create from its template is known to exist.
 fn has_template_limits(engine: &Engine, plan: &Plan) -> bool {
     let template = plan.template.as_ref();
     template.is_none_or(|(keys, _)| keys.iter().all(|key| engine.knows_limit(key)))

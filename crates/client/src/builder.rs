@@ -1,4 +1,4 @@
-//! Builds a client from its defaults and the way to a server.
+//! Client construction: request defaults and the connection to a server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,12 @@ use crate::engine::{Engine, Settings, Thread};
 use crate::hold::{Event, Listener};
 use crate::store::Store;
 
-/// How long [`Client::drain_guard`] waits by default.
+/// Default timeout of [`Client::drain_guard`].
 const DRAIN_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Builds a [`Client`].
+/// A builder for a [`Client`], created by [`Client::builder`].
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::Client;
@@ -30,7 +32,7 @@ const DRAIN_DEFAULT: Duration = Duration::from_secs(10);
 ///     .embedded([("matlab", 2)])?;      // or `.connect().await?`
 /// # Ok::<(), sluice::client::EmbeddedError>(())
 /// ```
-#[must_use = "it becomes a client by connect()"]
+#[must_use = "call `connect()` to build the client"]
 pub struct ClientBuilder {
     defaults: Defaults,
     namespace: Option<String>,
@@ -47,23 +49,28 @@ pub struct ClientBuilder {
 }
 
 impl Client {
-    /// Connects with the default kubeconfig, or as the pod that this process runs in.
+    /// Connects using the default kubeconfig, or the service account of the pod that this process
+    /// runs in.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no usable configuration or credentials are found.
     #[cfg(feature = "cluster")]
     pub async fn try_default() -> Result<Self, ConnectError> {
         Self::builder().connect().await
     }
 
-    /// Sets more options than [`Client::try_default`] does.
+    /// Returns a builder for configuring a client.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::new()
     }
 
-    /// Uses a client of `kube`, with its default namespace.
+    /// Creates a client from an existing [`kube::Client`], using its default namespace.
     ///
-    /// The connections of that client belong to the runtime that made it. While that runtime is blocked, renewals are
-    /// delayed and slots may be lost, but the holder always learns of that. A client made with
-    /// [`ClientBuilder::config`] has connections of its own. If the `kube` client retries by itself
-    /// (`Config::default_retry`), nothing breaks, but answers come later.
+    /// The connections of a `kube` client are driven by the runtime that created it. If that
+    /// runtime is blocked, renewals are delayed and slots may be lost, although the holder always
+    /// detects the loss. Use [`ClientBuilder::config`] to get dedicated connections instead.
+    /// Enabling `kube`'s own retries (`Config::default_retry`) is safe, but delays responses.
     #[cfg(feature = "cluster")]
     pub fn from_kube(client: kube::Client) -> Result<Self, ConnectError> {
         Self::builder().kube(client).build()
@@ -81,7 +88,7 @@ impl Client {
 }
 
 impl ClientBuilder {
-    /// A builder with no options set.
+    /// Creates a builder with default options.
     pub(crate) fn new() -> Self {
         Self {
             defaults: Defaults {
@@ -102,81 +109,90 @@ impl ClientBuilder {
         }
     }
 
-    /// How long requests wait that set no timeout of their own. By default they wait without a limit.
+    /// Sets the default timeout for requests. Without one, requests wait indefinitely.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.defaults.draft.timeout = Some(timeout);
         self
     }
 
-    /// The lease of requests that set none of their own. By default it is the shortest that their limits set, else 60
-    /// s.
+    /// Sets the default lease duration for requests.
+    ///
+    /// Without one, a request gets the shortest lease duration configured on its limits, or 60
+    /// seconds if they have none.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.defaults.draft.lease = Some(lease);
         self
     }
 
-    /// The holder of requests that name none. By default it is the host and the process.
+    /// Sets the default holder description for requests. Defaults to the host name and process ID.
     pub fn holder(mut self, holder: impl Into<String>) -> Self {
         self.defaults.draft.holder = Some(holder.into());
         self
     }
 
-    /// Claims live as long as this pod, and are not renewed. The process has to run in the pod and use the pod's token.
-    /// In place of renewing a claim, the process reads it. If no read is answered within the duration of the lease, the
-    /// slots are [`Loss::Expired`](crate::Loss). So [`ClientBuilder::lease`] sets how long the process may lose contact
-    /// with the API server.
+    /// Binds claims to the lifetime of `pod` instead of renewing them.
     ///
-    /// Claims without an id are named after the pod, its container and what they ask for. So a restarted container
-    /// immediately takes over what it held or waited for before. If a container makes the same request several times at
-    /// once, in one process or in several, a number tells the claims apart. A claim with an id works as it does without
-    /// a pod: a later request with the same id waits until the former holder must have stopped.
+    /// The process must run in that pod and authenticate with the pod's token. It polls each claim
+    /// instead of renewing it. If no read succeeds within the lease duration, the slots are lost
+    /// with [`Loss::Expired`](crate::Loss), so [`ClientBuilder::lease`] determines how long the
+    /// process can tolerate losing contact with the API server.
     ///
-    /// Use this only if the process's exit ends its container. If the container keeps running, the slots of a killed
-    /// process stay taken, and its replacement takes them over immediately, while its children may still be working.
+    /// Claims without an ID are named after the pod, the container and the request, so a restarted
+    /// container immediately takes over the claims that it held or was waiting for. Identical
+    /// concurrent requests from one container, whether from one process or several, get a numeric
+    /// suffix. A claim with an ID behaves as it does without a pod: a later request with the same
+    /// ID waits until the previous holder is guaranteed to have stopped.
+    ///
+    /// Use this only if the container exits when the process does. Otherwise the slots of a killed
+    /// process stay taken, and its replacement takes them over immediately, even though the old
+    /// process's children may still be running.
     pub fn pod(mut self, pod: Pod) -> Self {
         self.defaults.draft.pod = Some(pod);
         self
     }
 
-    /// Gives every acquisition a claim of its own, as [`Request::own_claim`](crate::Request::own_claim) does.
+    /// Disables claim reuse: every acquisition gets a dedicated claim, as with
+    /// [`Request::own_claim`](crate::Request::own_claim).
     pub fn own_claims(mut self) -> Self {
         self.defaults.draft.own_claim = true;
         self
     }
 
-    /// How long [`Client::drain_guard`] waits if it is called without a time.
+    /// Sets the timeout that [`Client::drain_guard`] uses when it is passed `None`. Defaults to 10
+    /// seconds.
     pub fn drain_within(mut self, within: Duration) -> Self {
         self.defaults.drain = within;
         self
     }
 
-    /// The namespace of the client's claims, and of limits that are named without one.
+    /// Sets the namespace for the client's claims, and for limit keys that do not specify one.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = Some(namespace.into());
         self
     }
 
-    /// Connects with this configuration. [`configuration`](crate::configuration) finds the one that kubectl uses.
+    /// Sets the configuration to connect with. [`configuration`](crate::configuration) loads the
+    /// one that kubectl uses.
     #[cfg(feature = "cluster")]
     pub fn config(mut self, config: kube::Config) -> Self {
         self.config = Some(config);
         self
     }
 
-    /// Uses a client of `kube`; see [`Client::from_kube`].
+    /// Uses an existing [`kube::Client`]. See [`Client::from_kube`] for caveats.
     #[cfg(feature = "cluster")]
     pub fn kube(mut self, client: kube::Client) -> Self {
         self.client = Some(client);
         self
     }
 
-    /// Uses this store in place of an API server.
+    /// Uses `store` instead of an API server.
     pub fn store(mut self, store: Arc<dyn Store>) -> Self {
         self.store = Some(store);
         self
     }
 
-    /// Uses this clock in place of the system's.
+    /// Uses `clock` instead of the system clock.
     pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;
         self
@@ -190,7 +206,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Switches a deliberate bug on.
+    /// Enables a seeded bug, to verify that tests detect it.
     #[cfg(feature = "testing")]
     #[doc(hidden)]
     pub fn seeded_bug(mut self, bug: Option<SeededBug>) -> Self {
@@ -198,13 +214,20 @@ impl ClientBuilder {
         self
     }
 
-    /// Calls this function for every event, on a thread of its own.
+    /// Registers a callback for every [`Event`]. It runs on a dedicated thread, so it cannot delay
+    /// renewals.
     pub fn on_event(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
         self.listener = Some(Arc::new(listener));
         self
     }
 
-    /// Makes the client. Nothing is sent before the first acquisition.
+    /// Builds the client, loading the default configuration if none was provided.
+    ///
+    /// No request is sent until the first acquisition.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no usable configuration or credentials are found, or if a thread cannot be started.
     #[cfg_attr(not(feature = "cluster"), expect(unused_mut))]
     pub async fn connect(mut self) -> Result<Client, ConnectError> {
         #[cfg(feature = "cluster")]
@@ -219,14 +242,18 @@ impl ClientBuilder {
         self.build()
     }
 
-    /// Like [`ClientBuilder::connect`], but uses only what the builder was given: it does not search for a
-    /// configuration.
+    /// Like [`ClientBuilder::connect`], but does not search for a configuration.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ConnectError::NothingGiven`] if the builder has no configuration, `kube` client or
+    /// store.
     pub fn build(mut self) -> Result<Client, ConnectError> {
         if let Some((namespace, store)) = self.namespace.as_ref().zip(self.store.as_ref())
             && namespace != store.namespace()
         {
             let used = store.namespace();
-            tracing::warn!(target: "sluice::client", "namespace {namespace} is ignored, because the store uses {used}");
+            tracing::warn!(target: "sluice::client", "ignoring namespace {namespace} because the store uses {used}");
         }
         let thread = self.thread().map_err(ConnectError::NoThread)?;
         #[cfg(not(feature = "cluster"))]
@@ -280,7 +307,7 @@ impl std::fmt::Debug for ClientBuilder {
     }
 }
 
-/// The host and the process, for people to read.
+/// Returns a human-readable holder description: the host name and process ID.
 fn default_holder() -> String {
     let variable = std::env::var("HOSTNAME").ok().filter(|it| !it.is_empty());
     let host = variable.or_else(host_name);

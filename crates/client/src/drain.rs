@@ -1,4 +1,4 @@
-//! Closes a client at the end of a program.
+//! Graceful shutdown of a client when the application exits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,24 +6,33 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::reuse::Kept;
 
-/// Closes the client when this guard is dropped, and blocks the thread until the client has drained or the time is
-/// over. Declare it first in `main`, so that it is dropped last.
+/// A guard that closes the client when dropped, blocking the thread until the client has drained or
+/// the timeout expires.
+///
+/// Created by [`Client::drain_guard`]. Declare it first in `main` so that it is dropped last.
+///
+/// # Examples
 ///
 /// ```
 /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
 /// let _drain = client.drain_guard(std::time::Duration::from_secs(10));
-/// // ... whatever main does, also by `?` ...
+/// // ... the rest of main, including early returns with `?` ...
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
-#[must_use = "it drains when it is dropped"]
+#[must_use = "the client is closed as soon as this guard is dropped"]
 pub struct DrainGuard {
     kept: Arc<Kept>,
     within: Duration,
 }
 
 impl Client {
-    /// Returns a guard that closes the client when it is dropped, and blocks that thread until the client has drained.
+    /// Returns a guard that closes the client when dropped, like a blocking [`Client::close`].
+    ///
+    /// The drop blocks for at most `within`. Pass `None` to use
+    /// [`ClientBuilder::drain_within`](crate::ClientBuilder::drain_within).
+    ///
+    /// # Examples
     ///
     /// ```
     /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
@@ -48,7 +57,7 @@ impl Drop for DrainGuard {
         if !report.is_clean() {
             tracing::warn!(
                 target: "sluice::client", held = ?report.held, unreleased = ?report.unreleased,
-                "left to expiry"
+                "some claims were not released at shutdown; leaving them to expire"
             );
         }
     }

@@ -1,40 +1,57 @@
-//! The SDK: a program takes slots and locks from the same limits as pods, in one queue with them.
+//! The Sluice SDK: distributed concurrency limits, rate limits and locks for Rust applications.
+//!
+//! A [`Client`] acquires slots and locks from the same limits as pods, and waits in the same queue.
+//! The controller decides who gets a slot; the SDK only submits claims and renews their leases.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = sluice::client::Client::try_default().await?;
 //! let slots = client.concurrency(["matlab", "db"]).occupy(2).acquire().await?;
-//! // ... work; `slots.check()?` before each step that must not run without them ...
+//! // ... work, calling `slots.check()?` before each step that needs the slots ...
 //! slots.release().await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Code uses only what stands below it (`tests/it/purity.rs`). A line belongs in the lowest folder that has all it needs.
+//! # Overview
 //!
-//! | from the top | what it is for |
-//! |---|---|
-//! | `acquire`, `request`, `rate`, `taking` | what programs call: [`Request`], [`RateLimit`] |
-//! | `builder`, `drain`, `worker`, `scope`, `locks`, `wait` | [`ClientBuilder`], [`DrainGuard`], [`Worker`], [`Scope`], [`LockManager`], [`Wait`] |
-//! | `client` | [`Client`], the handle that they all have |
-//! | `reuse` | one claim for many acquisitions, and parts of rates |
-//! | `claim` | one claim from its first request to its end, and its guard [`Slots`] |
-//! | `engine` | the thread that does all I/O, and what all tasks of a client share |
-//! | `hold` | what a program knows of its slots: lease, state, events |
-//! | `embedded`, `cluster` | the server: a ledger in this process, or an API server; neither uses the other |
-//! | `store` | [`Store`]: what is asked of a server, as plain data |
-//! | `convert` | from the specs of the API to the data of the ledger, also for the controller |
-//! | `data` | plain values: what is asked, granted and found; errors; time |
+//! - [`Client::concurrency`] and [`Client::request`] build a [`Request`]. Acquiring it returns a
+//!   [`Slots`] guard, which releases the slots when dropped.
+//! - [`Client::rate_limit`] takes slots that refill over time; see [`RateLimit`].
+//! - [`Client::embedded`] enforces limits within one process, without a cluster.
+//! - [`Client::scope`] releases everything that was acquired in a [`Scope`].
+//! - [`Client::worker`] targets the limits of one [`Worker`] in a family.
+//! - [`Client::lock_manager`] provides a Prefect-style [`LockManager`].
+//! - [`Wait`] lets synchronous code block on the SDK's futures.
 //!
-//! The caller's side needs no runtime of its own: it waits on channels. The thread `sluice-client` sends everything, so
-//! a blocked or ended runtime of the caller loses no lease. Dropping a guard or a future only sets a flag that this
-//! thread sees. The SDK never decides who gets a slot: the controller does, from the claims.
+//! # Runtime
 //!
-//! Some claims are left to expire: `process::exit`, `abort`, `panic = "abort"` and signals that kill run no
-//! destructors, so the claims of such a process end when their leases expire. [`Client::drain_guard`] in `main` covers
-//! every ordinary end.
+//! Callers need no particular async runtime, because they only wait on channels. A background
+//! thread named `sluice-client` performs all I/O, so leases are renewed even if the caller's
+//! runtime is blocked or shut down. Dropping a guard or a future only sets a flag for that thread.
 //!
-//! The pure parts are tested beside the code, the rest in `tests/it/sdk` against the real control plane.
+//! # Shutdown
+//!
+//! Call [`Client::drain_guard`] at the start of `main` to release all claims on a normal exit.
+//! `process::exit`, `abort`, `panic = "abort"` and fatal signals run no destructors, so in those
+//! cases the claims are left to expire with their leases.
+
+// Layers, from the top. Each module depends only on the layers below it (enforced by
+// `tests/it/purity.rs`), and code belongs in the lowest layer that has everything it needs.
+//
+// acquire, request, rate, rate_charge          the request API
+// builder, drain, worker, scope, locks, wait   the rest of the public API
+// client               the `Client` handle
+// reuse                claim pooling and rate allotments
+// claim                claim tasks and the `Slots` guard
+// engine               the I/O thread and the state that its tasks share
+// hold                 the holder's view of its slots: lease, state, events
+// embedded, cluster    the in-process and API server backends, independent of each other
+// store                the `Store` trait, which both backends implement
+// convert              API specs to ledger data; also used by the controller
+// data                 plain values, errors and time
+//
+// Pure modules have unit tests; `tests/it/sdk` tests the rest against a real control plane.
 
 mod acquire;
 mod builder;
@@ -98,14 +115,14 @@ pub use tokio_util::sync::CancellationToken;
 pub use wait::{Outcome, Wait};
 pub use worker::{Worker, WorkerUnknown};
 
-/// The former name of [`in_process`].
+/// The previous name of [`in_process`].
 #[doc(hidden)]
-#[deprecated(note = "it is called `in_process`")]
+#[deprecated(note = "renamed to `in_process`")]
 pub mod direct {
     pub use crate::store::at_once::*;
 }
 
-/// The former name of [`CancellationToken`].
+/// A deprecated alias for [`CancellationToken`].
 ///
 /// ```
 /// # #![allow(deprecated)]

@@ -1,4 +1,4 @@
-//! Rate limits: slots that are taken once and come back with time.
+//! Rate limits: slots that are consumed and refill over time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +16,16 @@ use crate::taking::{READ_WITHIN, take};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
 
-/// The maximum amount of one call of [`Client::spent`], in either direction.
+/// The maximum absolute amount for one call to [`Client::spent`].
 const SPENT_MAX: i64 = 1_000_000;
 
-/// A request to take slots from limits with `decay`. It takes all of them at once, or none. Nothing is held, and
-/// nothing is given back.
+/// A request to take slots from rate limits (limits with `decay`), created by
+/// [`Client::rate_limit`].
+///
+/// The request takes slots from all its limits atomically, or from none. There is no guard to
+/// release: the slots are consumed, and refill over time.
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{Client, Limits};
@@ -36,21 +41,25 @@ const SPENT_MAX: i64 = 1_000_000;
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "nothing is taken before acquire()"]
+#[must_use = "no slots are taken until `acquire()` is awaited"]
 pub struct RateLimit(Request);
 
 impl Client {
-    /// Asks to take one slot from each of these limits, which must have `decay`.
+    /// Creates a request to take one slot from each of these limits, which must have `decay`.
     pub fn rate_limit(&self, keys: impl Keys) -> RateLimit {
         RateLimit::new(self.clone(), keys, self.defaults().draft.clone())
     }
 
-    /// Reports how many slots of a rate limit a call used beyond those that were taken for it, or a negative number if it
-    /// used fewer. The next request of this client or a clone for the limit takes that many more, or fewer. A refund
-    /// counts only until the limit has refilled those slots.
+    /// Reports the difference between the slots that a call actually used and those taken for it.
     ///
-    /// Returns immediately. Logs a warning for a limit that does not exist, and for more than a million slots, which
-    /// count as a million.
+    /// Pass a positive number if the call used more, and a negative one if it used fewer. The next
+    /// request for the limit, from this client or a clone, takes that many more or fewer slots. A
+    /// refund expires once the limit has refilled those slots.
+    ///
+    /// Returns immediately. Amounts above one million are clamped. Logs a warning in that case, and
+    /// if the limit does not exist.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -58,8 +67,8 @@ impl Client {
     /// # let limits = sluice::client::Limits::new().rate("llm-tokens", 40_000, std::time::Duration::from_secs(60));
     /// # let client = sluice::client::Client::embedded(limits)?;
     /// # let total_tokens = 1_843;
-    /// client.rate_limit("llm-tokens").occupy(700).acquire().await?;  // a guess
-    /// // ... the call, whose answer says how many tokens it has used ...
+    /// client.rate_limit("llm-tokens").occupy(700).acquire().await?;  // an estimate
+    /// // ... make the call; its response reports the tokens used ...
     /// client.spent("llm-tokens", total_tokens - 700);
     /// # Ok(())
     /// # }
@@ -68,11 +77,11 @@ impl Client {
         let clamped = slots.clamp(-SPENT_MAX, SPENT_MAX);
         for key in keys.keys() {
             if let Err(why) = QualifiedKey::check(&key) {
-                warn!(target: "sluice::client", "spent: limit {key:?}: {why}");
+                warn!(target: "sluice::client", "spent: invalid limit key {key:?}: {why}");
                 continue;
             }
             if clamped != slots {
-                warn!(target: "sluice::client", "spent: {slots} slots of limit {key} count as {clamped}, the maximum");
+                warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to the maximum of {clamped}");
             }
             let (limit, now) = (self.key(&key, None), self.engine().now());
             let spend = locked(self.owed()).spend(&limit, clamped, now);
@@ -127,58 +136,69 @@ impl RateLimit {
         self
     }
 
-    /// Takes this many slots from a limit, in addition to the limits that are named already. Several calls for one
-    /// limit add up.
+    /// Adds `slots` slots of `limit` to the request. Repeated calls for the same limit add up.
     pub fn slots(self, limit: impl Into<String>, slots: u32) -> Self {
         Self(self.0.slots(limit, slots))
     }
 
-    /// Takes this many slots from each limit that was named before this call, in place of one.
+    /// Sets the number of slots to take from each limit added so far, instead of one.
     pub fn occupy(self, slots: u32) -> Self {
         Self(self.0.occupy(slots))
     }
 
-    /// Waits no longer than this.
+    /// Sets the maximum time to wait.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(self.0.timeout(timeout))
     }
 
-    /// What happens if a limit does not exist; `Deny` by default.
+    /// Sets the behaviour for limits that do not exist. Defaults to [`ClaimIfMissing::Deny`].
     pub fn if_missing(self, if_missing: ClaimIfMissing) -> Self {
         Self(self.0.if_missing(if_missing))
     }
 
-    /// Describes who makes the request, for people to read.
+    /// Sets a human-readable description of the requester.
     pub fn holder(self, holder: impl Into<String>) -> Self {
         Self(self.0.holder(holder))
     }
 
-    /// Place in the queue. Higher priorities go first, as far as the operator allows.
+    /// Sets the queue priority. Higher priorities are served first, within the range that the
+    /// operator allows.
     pub fn priority(self, priority: i32) -> Self {
         Self(self.0.priority(priority))
     }
 
-    /// Stops waiting when this token is cancelled.
+    /// Stops waiting when this token is cancelled, failing with [`AcquireError::Cancelled`].
     pub fn cancel(self, cancel: &CancellationToken) -> Self {
         Self(self.0.cancel(cancel))
     }
 
-    /// Writes to `explanation` why the request was not granted, if it is not granted in time.
+    /// Records in `explanation` what blocked the request if it times out.
     pub fn explain(self, explanation: &Explanation) -> Self {
         Self(self.0.explain(explanation))
     }
 
-    /// Tries once, and up to this many times more, in place of waiting in the queue.
+    /// Polls instead of waiting in the queue: tries once, then retries up to `retries` times. See
+    /// [`Request::max_retries`].
     pub fn max_retries(self, retries: u32) -> Self {
         Self(self.0.max_retries(retries))
     }
 
-    /// Waits in the queue until all slots are taken.
+    /// Waits in the queue until all slots have been taken.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the timeout expires, the request is invalid or denied, or the server is
+    /// unavailable. See [`AcquireError`] for all cases.
     pub async fn acquire(self) -> Result<(), AcquireError> {
         take(self.0).await
     }
 
-    /// Takes the slots if that is possible immediately.
+    /// Takes the slots only if they are available now.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`TryAcquireError::Full`] if they are not, and [`TryAcquireError::Acquire`] for any
+    /// other failure.
     pub async fn try_acquire(self) -> Result<(), TryAcquireError> {
         let mut request = self.0.timeout(Duration::ZERO);
         request.max_retries = None;

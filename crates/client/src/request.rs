@@ -1,4 +1,4 @@
-//! Builds a request: what a caller asks for.
+//! The [`Request`] builder.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +13,9 @@ use sluice_api::claim::ClaimIfMissing;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::status::LockMode;
 
-/// The spec of limits that are created if they do not exist.
+/// The spec from which [`Request::create_if_missing`] creates missing limits.
+///
+/// # Examples
 ///
 /// ```
 /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
@@ -24,7 +26,12 @@ use sluice_api::status::LockMode;
 /// ```
 pub type LimitTemplate = ConcurrencyLimitSpec;
 
-/// A request for slots and locks: either all of them are granted, or none.
+/// A request for slots and locks, which are granted atomically: all of them or none.
+///
+/// Create one with [`Client::request`] or [`Client::concurrency`], configure it, and submit it with
+/// [`acquire`](Request::acquire), [`try_acquire`](Request::try_acquire) or [`run`](Request::run).
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -48,7 +55,7 @@ pub type LimitTemplate = ConcurrencyLimitSpec;
 /// # }
 /// ```
 #[derive(Clone)]
-#[must_use = "nothing is asked for before acquire()"]
+#[must_use = "the request is not sent until `acquire()` is awaited"]
 pub struct Request {
     pub(crate) client: Client,
     pub(crate) draft: Draft,
@@ -59,13 +66,15 @@ pub struct Request {
 }
 
 impl Client {
-    /// Asks for slots and locks.
+    /// Creates an empty request for slots and locks.
     pub fn request(&self) -> Request {
         Request::new(self.clone(), self.defaults().draft.clone())
     }
 
-    /// Asks for one slot of each of these limits (see [`Request::occupy`]). Without any key nothing is sent, and the
-    /// acquired [`Slots`](crate::Slots) hold nothing.
+    /// Creates a request for one slot of each of these limits. Use [`Request::occupy`] to request
+    /// more.
+    ///
+    /// If `keys` is empty, nothing is sent and the resulting [`Slots`](crate::Slots) hold nothing.
     pub fn concurrency(&self, keys: impl Keys) -> Request {
         Request::for_keys(self.clone(), keys, self.defaults().draft.clone())
     }
@@ -83,7 +92,7 @@ impl Request {
         }
     }
 
-    /// A request for one slot of each of these limits. A key that is given twice counts once.
+    /// Creates a request for one slot of each of these limits. Duplicate keys are ignored.
     pub(crate) fn for_keys(client: Client, keys: impl Keys, mut draft: Draft) -> Self {
         for key in keys.keys() {
             if !draft.slots.iter().any(|(known, _)| *known == key) {
@@ -93,13 +102,16 @@ impl Request {
         Self::new(client, draft)
     }
 
-    /// Asks for this many slots of a limit (`key`, or `namespace/key`). Several calls for one limit add up; 0 is `Invalid`.
+    /// Adds `slots` slots of `limit`, which is written as `key` or `namespace/key`.
+    ///
+    /// Repeated calls for the same limit add up. Requesting zero slots fails with
+    /// [`AcquireError::Invalid`](crate::AcquireError::Invalid).
     pub fn slots(mut self, limit: impl Into<String>, slots: u32) -> Self {
         self.draft.slots.push((limit.into(), slots));
         self
     }
 
-    /// Asks for this many slots of each limit that was named before this call, in place of one.
+    /// Sets the number of slots to request from each limit added so far, instead of one.
     pub fn occupy(mut self, slots: u32) -> Self {
         for entry in &mut self.draft.slots {
             entry.1 = slots;
@@ -107,122 +119,141 @@ impl Request {
         self
     }
 
-    /// Asks for a lock exclusively: no other request holds it at the same time.
+    /// Adds a lock in exclusive mode: no other request can hold it at the same time.
     pub fn lock(mut self, lock: impl Into<String>) -> Self {
         self.draft.locks.push((lock.into(), LockMode::Exclusive));
         self
     }
 
-    /// Asks for a lock in shared mode, together with other shared holders.
+    /// Adds a lock in shared mode: other shared holders can hold it at the same time.
     pub fn lock_shared(mut self, lock: impl Into<String>) -> Self {
         self.draft.locks.push((lock.into(), LockMode::Shared));
         self
     }
 
-    /// Takes the slots of this worker. The limits that the request names are then families.
+    /// Targets this worker's limits, so that the request's keys name families.
     pub(crate) fn worker(mut self, worker: &str) -> Self {
         self.draft.worker = Some(worker.to_owned());
         self
     }
 
-    /// Waits no longer than this, counted from the call of [`Request::acquire`]. The queue, requests to the server and
-    /// pauses all count.
+    /// Sets the maximum time to wait, measured from [`Request::acquire`].
+    ///
+    /// It includes time in the queue, requests to the server and retry delays.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.draft.timeout = Some(timeout);
         self
     }
 
-    /// Waits without a limit, whatever the client's default is.
+    /// Waits indefinitely, overriding the client's default timeout.
     pub fn no_timeout(mut self) -> Self {
         self.draft.timeout = None;
         self
     }
 
-    /// How long a grant lasts without a renewal. So it is also how soon the slots of a killed process are free again.
+    /// Sets the lease duration: how long the grant lasts without a renewal.
+    ///
+    /// This determines how soon the slots of a killed process become free again.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.draft.lease = Some(lease);
         self
     }
 
-    /// The slots are lost after this time, even if they are renewed.
+    /// Sets the maximum time to hold the slots. After that they are lost, even if the lease is
+    /// being renewed.
     pub fn max_hold(mut self, most: Duration) -> Self {
         self.draft.hold_max = Some(most);
         self
     }
 
-    /// Names the claim. Only one acquisition at a time has an id: a later acquisition with the same id and the same
-    /// request takes the claim over, and the earlier guard is lost. A different request with the same id fails with
-    /// `IdConflict`.
+    /// Sets the name of the claim, which acts as an idempotency key.
+    ///
+    /// An ID belongs to one acquisition at a time. A later acquisition with the same ID and the
+    /// same request takes over the claim, and the earlier guard reports a loss. A different request
+    /// with the same ID fails with [`AcquireError::IdConflict`](crate::AcquireError::IdConflict).
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.draft.id = Some(id.into());
         self
     }
 
-    /// Gets a claim of its own, which no other acquisition uses before or after it. By default, a program that often
-    /// acquires the same slots reuses its claims.
+    /// Uses a dedicated claim that is not shared with earlier or later acquisitions.
+    ///
+    /// By default, a client that frequently acquires the same slots pools and reuses its claims.
     pub fn own_claim(mut self) -> Self {
         self.draft.own_claim = true;
         self
     }
 
-    /// The claim lives as long as this pod, and is not renewed; see [`crate::ClientBuilder::pod`].
+    /// Binds the claim to the lifetime of `pod` instead of renewing it. See
+    /// [`ClientBuilder::pod`](crate::ClientBuilder::pod).
     pub fn pod(mut self, pod: Pod) -> Self {
         self.draft.pod = Some(pod);
         self
     }
 
-    /// Renews the claim, even if the client was given a pod.
+    /// Uses an ordinary, renewed claim even if the client is bound to a pod.
     pub fn no_pod(mut self) -> Self {
         self.draft.pod = None;
         self
     }
 
-    /// Describes who makes the request, for people to read.
+    /// Sets a human-readable description of the requester.
     pub fn holder(mut self, holder: impl Into<String>) -> Self {
         self.draft.holder = Some(holder.into());
         self
     }
 
-    /// Place in the queue. Higher priorities go first, as far as the operator allows.
+    /// Sets the queue priority. Higher priorities are served first, within the range that the
+    /// operator allows.
     pub fn priority(mut self, priority: i32) -> Self {
         self.draft.priority = Some(priority);
         self
     }
 
-    /// What happens if a limit or lock does not exist; `Deny` by default.
+    /// Sets the behaviour for limits and locks that do not exist. Defaults to
+    /// [`ClaimIfMissing::Deny`].
     pub fn if_missing(mut self, if_missing: ClaimIfMissing) -> Self {
         self.draft.if_missing = if_missing;
         self
     }
 
-    /// Of all requests in this namespace with this name, only the newest waits. This counts pods and claims together,
-    /// whatever they ask for. An older request that still waits is then `Denied` with the reason `Superseded`. A
-    /// request that already holds its slots keeps them.
+    /// Supersedes older waiting requests with the same `name`, so that only the newest keeps
+    /// waiting.
+    ///
+    /// This applies to all pods and claims in the namespace, regardless of what they request. A
+    /// superseded request fails with [`AcquireError::Denied`](crate::AcquireError::Denied) and the
+    /// reason `Superseded`. Requests that already hold their slots are unaffected.
     pub fn only_latest(mut self, name: impl Into<String>) -> Self {
         self.draft.only_latest = Some(name.into());
         self
     }
 
-    /// Creates the limits that do not exist, with the caller's own permissions. Existing limits are not changed.
+    /// Creates missing limits from `template`, using the caller's permissions. Existing limits are
+    /// not changed.
     pub fn create_if_missing(mut self, template: LimitTemplate) -> Self {
         self.draft.template = Some(Box::new(template));
         self
     }
 
-    /// Stops waiting when this token is cancelled. Slots that are already held are kept.
+    /// Stops waiting when this token is cancelled, failing with
+    /// [`AcquireError::Cancelled`](crate::AcquireError::Cancelled). Has no effect once the slots
+    /// are held.
     pub fn cancel(mut self, cancel: &CancellationToken) -> Self {
         self.cancel = Some(cancel.clone());
         self
     }
 
-    /// Writes to `explanation` why the request was not granted, if it is not granted in time.
+    /// Records in `explanation` what blocked the request if it times out.
     pub fn explain(mut self, explanation: &Explanation) -> Self {
         self.explanation = Some(explanation.clone());
         self
     }
 
-    /// Does not queue: tries once, and up to this many times more, with pauses. Then it fails with `Timeout`. The
-    /// request's own timeout may end the tries earlier.
+    /// Polls instead of waiting in the queue: tries once, then retries up to `retries` times, about
+    /// once a second.
+    ///
+    /// Fails with [`AcquireError::Timeout`](crate::AcquireError::Timeout) when the retries are
+    /// exhausted or the request's timeout expires.
     pub fn max_retries(mut self, retries: u32) -> Self {
         self.max_retries = Some(retries);
         self

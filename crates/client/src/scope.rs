@@ -1,4 +1,4 @@
-//! A scope: when it ends, everything that was acquired in it is released.
+//! Scoped acquisitions, which are all released when the scope exits.
 
 use std::sync::Arc;
 
@@ -8,7 +8,10 @@ use crate::hold::Tracker;
 use crate::rate::RateLimit;
 use crate::request::Request;
 
-/// Acquires slots within [`Client::scope`]. Everything that was acquired through it is released when the scope ends.
+/// A handle for acquiring slots within [`Client::scope`]. Everything acquired through it is
+/// released when the scope exits.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -32,35 +35,41 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Like [`Client::request`].
+    /// Like [`Client::request`], but the slots belong to this scope.
     pub fn request(&self) -> Request {
         let mut request = self.client.request();
         request.tracker = Some(Arc::clone(&self.tracker));
         request
     }
 
-    /// Like [`Client::concurrency`].
+    /// Like [`Client::concurrency`], but the slots belong to this scope.
     pub fn concurrency(&self, keys: impl Keys) -> Request {
         let mut request = self.client.concurrency(keys);
         request.tracker = Some(Arc::clone(&self.tracker));
         request
     }
 
-    /// Like [`Client::rate_limit`].
+    /// Like [`Client::rate_limit`], but the request belongs to this scope.
     pub fn rate_limit(&self, keys: impl Keys) -> RateLimit {
         self.client
             .rate_limit(keys)
             .tracked(Arc::clone(&self.tracker))
     }
 
-    /// The client that the scope belongs to. Slots that are acquired through the client do not belong to the scope.
+    /// Returns the underlying client. Slots acquired directly through it do not belong to the
+    /// scope.
     pub fn client(&self) -> &Client {
         &self.client
     }
 }
 
 impl Client {
-    /// Runs a body, and returns when everything that the body acquired through the scope is released.
+    /// Runs `body` with a new [`Scope`], then releases everything acquired through it and waits for
+    /// those releases.
+    ///
+    /// Guards that outlive the scope report [`Loss::Closed`](crate::Loss::Closed).
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -72,7 +81,7 @@ impl Client {
     ///         Ok::<_, sluice::client::AcquireError>("done")
     ///     })
     ///     .await?;
-    /// // Nothing is held any more.
+    /// // The forgotten guard's slot has been released.
     /// client.concurrency("matlab").occupy(2).try_acquire().await?;
     /// # assert_eq!(done, "done");
     /// # Ok(())
@@ -88,7 +97,7 @@ impl Client {
         let result = body(scope).await;
         for hold in tracker.give_up() {
             if let Err(error) = hold.ended().await {
-                tracing::warn!(target: "sluice::client", %error, "left behind by a scope");
+                tracing::warn!(target: "sluice::client", %error, "failed to release slots when leaving a scope");
             }
         }
         drop(guard);
@@ -96,7 +105,8 @@ impl Client {
     }
 }
 
-/// Releases what is left when the future of the scope is dropped, even if a [`Scope`] still exists.
+/// Releases the scope's acquisitions when its future is dropped, even if a [`Scope`] handle still
+/// exists.
 struct Leftovers(Arc<Tracker>);
 
 impl Drop for Leftovers {

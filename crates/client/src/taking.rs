@@ -1,9 +1,10 @@
-//! Charges one call to its rate limits: settles the client's balance (`reuse/owed.rs`), takes the slots, and makes sure
-//! that they are still fresh when the caller proceeds.
+//! Charges one call to its rate limits: settles the client's balance (`reuse/rate_debt.rs`), takes
+//! the slots, and checks that the grant is still fresh when the caller proceeds.
 //!
-//! A take counts at the moment of its grant. A caller that is polled much later, as in a blocked event loop, would
-//! start its call in a window that was never charged for it, together with all others that were granted meanwhile. Such
-//! a take is repeated. Tested by `tests/workloads`, `tests/sdk_bodies/rates.rs` and `tests/embedded.rs`.
+//! A take is counted at the moment of its grant. A caller that is polled much later, as in a
+//! blocked event loop, would start its call in a window that was never charged for it, together
+//! with all others granted in the meantime. Such a take is repeated. Tested by `tests/workloads`,
+//! `tests/sdk_shared/rates.rs` and `tests/embedded.rs`.
 
 use std::future::pending;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::store::Take;
 
 /// The timeout for reading a limit.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
-/// The least remaining timeout, because a timeout of 0 means trying once.
+/// Lower bound for the remaining timeout, because a timeout of zero means trying once.
 const LEFT_MIN: Duration = Duration::from_millis(1);
 /// How long after its grant a take may reach its caller. It doubles with each repetition, so that an event loop that
 /// is always slow still makes progress.
@@ -52,7 +53,7 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
             continue;
         }
         if !is_stale && is_large {
-            // The slots are used up even if the caller gives up during the pause.
+            // The slots are consumed even if the caller gives up during the delay.
             taking.settle();
             let due = taking.let_through().await?;
             is_stale = taking.is_stale(due, tolerance, true).await;
@@ -146,8 +147,9 @@ impl Taking {
         join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
     }
 
-    /// Takes the slots. Returns when they were granted, if the caller had to wait, and whether the request is larger
-    /// than the burst of a per-minute limit. Then only the burst is taken, and [`Self::let_through`] charges the rest.
+    /// Takes the slots. Returns the grant time if the caller had to wait, and whether the request
+    /// exceeds the burst of a per-minute limit. In that case only the burst is taken, and
+    /// [`Self::charge_remainder`] charges the rest.
     async fn acquire(&self) -> Result<(Option<Stamp>, bool), AcquireError> {
         let mut request = self.request.clone();
         let mut is_large = false;
@@ -159,7 +161,8 @@ impl Taking {
         }
         let direct = self.client().engine().store().direct().filter(|_| is_large);
         let wait = direct.map(|direct| direct.least_wait(&self.takes));
-        // A request that can be in time waits in the queue, where no later one overtakes it.
+        // A request that can meet its timeout waits in the queue instead, where later ones cannot
+        // overtake it.
         if let Some(wait) = wait.filter(|wait| self.exceeds_timeout(*wait)) {
             self.pause(wait).await?;
         }
@@ -175,7 +178,8 @@ impl Taking {
         Ok((granted_at, is_large))
     }
 
-    /// Charges the rest of a large request, and waits until the last minute has capacity for it. Returns when that was.
+    /// Charges the rest of a large request, and waits until the one-minute window has capacity for
+    /// it. Returns the end of that wait.
     async fn let_through(&self) -> Result<Option<Stamp>, AcquireError> {
         let direct = self.client().engine().store().direct();
         let wait = direct.map_or(Duration::ZERO, |direct| direct.let_through(&self.takes));
@@ -255,7 +259,7 @@ impl Taking {
         };
         let mut closing = engine.closing();
         let closed = async {
-            // The channel ends with the client.
+            // The channel closes when the client is dropped.
             let _ = closing.wait_for(|closed| *closed).await;
         };
         tokio::select! {
@@ -267,8 +271,8 @@ impl Taking {
                 true => Err(AcquireError::Timeout {
                     request: self.shown(),
                     waited: self.waited(),
-                    detail: "it asks for more slots than the limit has at once, and is let through when the last minute \
-                             has room for all of them".to_owned(),
+                    detail: "the request exceeds the limit's burst, so it must wait until the one-minute window \
+                             has capacity for all of its slots".to_owned(),
                 }),
             },
         }

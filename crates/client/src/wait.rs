@@ -1,13 +1,16 @@
-//! Lets blocking code use the same types as async code: [`Wait::wait`] blocks a thread for any future of the SDK.
+//! Blocking support: [`Wait::wait`] blocks on any of the SDK's futures, so synchronous code uses
+//! the same types as async code.
 //!
-//! A thread of the client does all I/O. So a thread that waits needs no runtime, and blocks no runtime but its own.
-//! Only the client's thread itself may not wait, because then nothing would do the I/O: this is an error. Tested below,
-//! and by `tests/sdk_bodies/blocking.rs` inside and outside of runtimes.
+//! The client's I/O thread does all the work, so a waiting thread needs no runtime and blocks no
+//! runtime but its own. Waiting on the I/O thread itself would deadlock, and is reported as an
+//! error. `tests/sdk_shared/blocking.rs` tests this inside and outside of runtimes.
 
 use crate::data::{Loss, WouldDeadlock};
 use crate::engine::{DrainReport, does_io};
 
-/// Blocks a thread for a future of the SDK.
+/// An extension trait for blocking on the SDK's futures from synchronous code.
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{Client, Wait as _};
@@ -18,11 +21,16 @@ use crate::engine::{DrainReport, does_io};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Wait: Future + Sized {
-    /// Blocks this thread until the future is ready. This works inside and outside of a runtime, and within another
-    /// `wait`.
+    /// Blocks the current thread until the future completes.
     ///
-    /// A `Result` is returned as it is, and any other output as `Ok`. On a thread that does the I/O of a client, this
-    /// fails with [`WouldDeadlock`], and the future is dropped.
+    /// This works inside or outside of an async runtime, and calls may be nested. A `Result` is
+    /// returned as is; any other output is wrapped in `Ok`.
+    ///
+    /// # Errors
+    ///
+    /// On a client's I/O thread, drops the future and fails with [`WouldDeadlock`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// use sluice::client::{Client, Wait as _};
@@ -47,24 +55,26 @@ pub trait Wait: Future + Sized {
 
 impl<F: Future> Wait for F {}
 
-/// The output of a future, in a form that can also carry the error that waiting is not possible here.
+/// A future's output that [`Wait::wait`] can combine with a [`WouldDeadlock`] error.
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{AcquireError, Outcome, WouldDeadlock};
 ///
-/// /// Any `Result` is one whose error can be made of [`WouldDeadlock`].
+/// /// Holds for any `Result` whose error implements `From<WouldDeadlock>`.
 /// fn is_outcome<T: Outcome>() {}
 /// is_outcome::<Result<u32, AcquireError>>();
 /// ```
 pub trait Outcome {
-    /// What [`Wait::wait`] returns.
+    /// The type returned by [`Wait::wait`].
     type Waited;
 
-    /// The result if the future was ready.
+    /// Converts the output of a completed future.
     #[doc(hidden)]
     fn waited(self) -> Self::Waited;
 
-    /// The result if this thread may not wait.
+    /// Returns the result for a thread that must not block.
     #[doc(hidden)]
     fn refused(error: WouldDeadlock) -> Self::Waited;
 }
@@ -134,7 +144,7 @@ mod tests {
             matches!(released, ReleaseError::WouldDeadlock(_)),
             "{released}"
         );
-        // The slots were released all the same.
+        // The slots were still released.
         let next = client.concurrency("gpu").timeout(SOON).acquire().wait();
         next.unwrap().release().wait().unwrap();
     }
@@ -146,7 +156,7 @@ mod tests {
         std::thread::spawn(move || {
             let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
             let ended = request.run(async |slots| -> Result<(), WouldDeadlock> {
-                // Both waits are woken while the inner one sleeps.
+                // Both waits are woken while the inner one is parked.
                 slots.lost().wait()?;
                 std::future::pending().await
             });

@@ -1,8 +1,9 @@
-//! Finds out which worker of a family this process is.
+//! Determines which worker of a family this process is.
 //!
-//! The name comes from the first of these that is set: the caller's argument, `SLUICE_WORKER`, `WORKER_ID`, the pod's
-//! label `sluice.dev/worker` in the file of the downward API. There is no default: two workers that were both called
-//! "default" would share slots that each should have alone.
+//! The name comes from the first of these that is set: the caller's argument, `SLUICE_WORKER`,
+//! `WORKER_ID`, and the pod label `sluice.dev/worker` in the downward API file. There is
+//! deliberately no default, because two workers with the same default name would share slots that
+//! are meant to be per worker.
 
 use std::path::{Path, PathBuf};
 
@@ -13,18 +14,20 @@ use crate::request::Request;
 use sluice_api::key::Key;
 use sluice_api::names;
 
-/// File with the pod's labels, unless `SLUICE_POD_LABELS` names another one.
+/// Path of the pod's labels file, unless overridden by `SLUICE_POD_LABELS`.
 const LABELS_FILE: &str = "/etc/podinfo/labels";
-/// Most bytes of the file of labels that are read.
+/// Maximum number of bytes to read from the labels file.
 const LABELS_BYTES_MAX: u64 = 262_144;
-/// Variables that name the worker. The first one that is set counts.
+/// Environment variables that name the worker, in order of precedence.
 const VARIABLES: [&str; 2] = ["SLUICE_WORKER", "WORKER_ID"];
 
-/// No source names the worker, or the name is not valid.
+/// The error returned by [`Client::worker`] if the worker name is missing or invalid.
+///
+/// # Examples
 ///
 /// ```
 /// let client = sluice::client::Client::embedded([("db", 2)])?;
-/// let unknown = client.worker("no worker's name").unwrap_err();
+/// let unknown = client.worker("not a valid name").unwrap_err();
 /// println!("{unknown}");
 /// # Ok::<(), sluice::client::EmbeddedError>(())
 /// ```
@@ -38,7 +41,11 @@ impl From<WorkerUnknown> for AcquireError {
     }
 }
 
-/// A client that takes the slots of one worker: `concurrency("db")` takes `db:worker-1`.
+/// A client for the limits of one worker in a family, created by [`Client::worker`].
+///
+/// For the worker `worker-1`, `concurrency("db")` requests a slot of `db:worker-1`.
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{Client, Limits};
@@ -59,14 +66,27 @@ pub struct Worker {
 }
 
 impl Client {
-    /// Acquires as one worker of a family. The argument names the worker, else `SLUICE_WORKER`, else `WORKER_ID`, else
-    /// the pod's label `sluice.dev/worker` through the downward API (`/etc/podinfo/labels`).
+    /// Returns a handle that acquires slots as one worker of a family.
+    ///
+    /// The worker name is the first of these that is set:
+    ///
+    /// 1. the `name` argument
+    /// 2. the `SLUICE_WORKER` environment variable
+    /// 3. the `WORKER_ID` environment variable
+    /// 4. the pod label `sluice.dev/worker`, mounted through the downward API at
+    ///    `/etc/podinfo/labels`
+    ///
+    /// # Errors
+    ///
+    /// Fails if none is set, or if the name is not a valid key segment.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let client = sluice::client::Client::embedded(sluice::client::Limits::new().family("db", 1))?;
-    /// let slots = client.worker("worker-1")?.concurrency("db").acquire().await?;     // of db:worker-1
+    /// let slots = client.worker("worker-1")?.concurrency("db").acquire().await?;     // a slot of db:worker-1
     /// # Ok(())
     /// # }
     /// ```
@@ -76,7 +96,7 @@ impl Client {
 }
 
 impl Worker {
-    /// Finds out which worker this is.
+    /// Resolves the worker name.
     pub(crate) fn find(client: Client, name: Option<&str>) -> Result<Self, WorkerUnknown> {
         let variable = |name: &str| std::env::var(name).ok();
         let file =
@@ -85,22 +105,22 @@ impl Worker {
         Ok(Self { client, name })
     }
 
-    /// Name of the worker.
+    /// Returns the name of the worker.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Like [`Client::request`], but `slots` takes the keys of families.
+    /// Like [`Client::request`], but the keys passed to [`Request::slots`] name families.
     pub fn request(&self) -> Request {
         self.client.request().worker(&self.name)
     }
 
-    /// Like [`Client::concurrency`], but with the keys of families.
+    /// Like [`Client::concurrency`], but the keys name families.
     pub fn concurrency(&self, keys: impl Keys) -> Request {
         self.client.concurrency(keys).worker(&self.name)
     }
 
-    /// Like [`Client::rate_limit`], but with the keys of families.
+    /// Like [`Client::rate_limit`], but the keys name families.
     pub fn rate_limit(&self, keys: impl Keys) -> RateLimit {
         self.client.rate_limit(keys).worker(&self.name)
     }
@@ -123,27 +143,27 @@ fn worker_name(
     match label(labels).filter(|value| given(value)) {
         Some(value) => checked(&labels.display().to_string(), &value),
         None => Err(WorkerUnknown(format!(
-            "which worker is this? Pass a name, set SLUICE_WORKER or WORKER_ID, or mount the pod's labels at {} with \
-             the label {}",
+            "cannot determine the worker name: pass a name, set SLUICE_WORKER or WORKER_ID, or mount the pod's labels at {} \
+             and set the label {}",
             labels.display(),
             names::WORKER
         ))),
     }
 }
 
-/// Checks the name of a worker, which must be a segment of a key.
+/// Validates a worker name, which must be a key segment.
 fn checked(origin: &str, name: &str) -> Result<String, WorkerUnknown> {
     let family = Key::parse("w").and_then(|family| family.child(name));
     match family {
         Ok(_) => Ok(name.to_owned()),
         Err(why) => Err(WorkerUnknown(format!(
-            "{origin} names the worker {}: {why}",
+            "invalid worker name {} from {origin}: {why}",
             sluice_api::key::quoted(name)
         ))),
     }
 }
 
-/// Reads the worker's name from a file of the downward API, which has one label on each line, as in `key="value"`.
+/// Reads the worker name from a downward API file, which has one `key="value"` label per line.
 fn label(file: &Path) -> Option<String> {
     use std::io::Read as _;
     let mut text = String::new();
@@ -151,7 +171,7 @@ fn label(file: &Path) -> Option<String> {
     opened.read_to_string(&mut text).ok()?;
     let mut lines = text.lines();
     let value = lines.find_map(|line| line.strip_prefix(names::WORKER)?.strip_prefix('='))?;
-    // No label has quotes itself.
+    // Label values cannot contain quotes.
     Some(value.trim().trim_matches('"').to_owned())
 }
 

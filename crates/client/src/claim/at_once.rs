@@ -1,5 +1,7 @@
-//! Acquisitions with a store in the same process. The store decides during the call, so only a request that has to wait
-//! needs a task. Tested by `tests/embedded.rs`.
+//! Fast path for acquisitions from an in-process store.
+//!
+//! The store decides synchronously, so only a request that has to wait needs a task. Tested by
+//! `tests/embedded.rs`.
 
 use std::sync::Arc;
 
@@ -11,10 +13,11 @@ use crate::hold::{EventKind, Hold, Intent, Lent, Under};
 use crate::store::{AtOnce, Direct, Holder, NewClaim};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 
-/// User of all claims in a store in the same process.
+/// The user recorded on all claims in an in-process store.
 const DIRECT_USER: &str = "embedded";
 
-/// Begins an acquisition with a store that decides immediately. If the request has to wait, a task follows it as usual.
+/// Starts an acquisition from an in-process store. Spawns a claim task only if the request has to
+/// wait.
 pub(crate) fn begin_at_once(
     engine: &Arc<Engine>,
     direct: &dyn Direct,
@@ -71,7 +74,7 @@ pub(crate) fn begin_at_once(
                 counts.uncount(task);
             });
             if takes {
-                // Slots taken from a rate limit are not held. They come back with time.
+                // Slots taken from a rate limit are not held; they refill over time.
                 hold.intend(Intent::Release);
             }
             let slots = Slots::of(hold, Arc::clone(engine));

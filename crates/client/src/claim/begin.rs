@@ -1,4 +1,4 @@
-//! Begins an acquisition with a claim of its own. Its caller gets the guard before anything is granted.
+//! Starts acquisitions that use a dedicated claim. The guard is created before anything is granted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,37 +12,37 @@ use crate::data::{AcquireError, Explanation, Plan, random};
 use crate::engine::{Counted, Engine};
 use crate::hold::Hold;
 
-/// An acquisition that is to begin.
+/// The parameters of an acquisition.
 pub(crate) struct AcquireRequest {
     pub(crate) plan: Plan,
     /// How long the caller waits.
     pub(crate) patience: Option<Duration>,
-    /// The caller does not want to wait: the request is tried once.
+    /// Whether the request is tried once instead of waiting in the queue.
     pub(crate) tried_once: bool,
     /// If the controller reports a timeout within this time, the caller retries, so it needs no event or explanation.
     pub(crate) retries_within: Duration,
     pub(crate) cancel: Option<CancellationToken>,
-    /// Receives what stood in the way, if the caller wants to know that.
+    /// Receives the obstacles if the request times out.
     pub(crate) explanation: Option<Explanation>,
-    /// For a claim that serves several acquisitions: what to do when the controller asks for slots back.
+    /// The recall callback of a pooled claim.
     pub(crate) recalled: Option<Recalled>,
 }
 
-/// Gets the claim of which the controller asks for slots back.
+/// A callback that receives a claim when the controller recalls some of its slots.
 pub(crate) type Recalled = Box<dyn Fn(&Arc<Hold>) + Send + Sync>;
 
 /// Sends the result of an acquisition to its caller.
 pub(crate) type Reply = oneshot::Sender<Result<(), AcquireError>>;
 
-/// An acquisition that has begun.
+/// An acquisition in progress.
 pub(crate) struct PendingAcquire {
     pub(crate) slots: Slots,
-    /// Receives the result; `None` if the slots are held already.
+    /// Receives the result; `None` if the slots are already held.
     pub(crate) answer: Option<oneshot::Receiver<Result<(), AcquireError>>>,
 }
 
 impl AcquireRequest {
-    /// A request that the client makes for itself. It has no timeout.
+    /// Creates a request with no timeout, for the client's internal use.
     pub(crate) fn of(plan: Plan) -> Self {
         Self {
             plan,
@@ -57,7 +57,7 @@ impl AcquireRequest {
 }
 
 impl PendingAcquire {
-    /// An acquisition whose slots are held already.
+    /// Creates an acquisition that has already been granted.
     pub(crate) fn held_already(slots: Slots) -> Self {
         Self {
             slots,
@@ -65,7 +65,7 @@ impl PendingAcquire {
         }
     }
 
-    /// Notes that other acquisitions may use the same claim.
+    /// Marks the claim as possibly shared with other acquisitions.
     pub(crate) fn shared(self) -> Self {
         Self {
             slots: self.slots.shared(),
@@ -73,7 +73,8 @@ impl PendingAcquire {
         }
     }
 
-    /// Waits until the slots are held. Dropping the future drops the guard too, and so gives up.
+    /// Waits until the slots are held. Dropping the future drops the guard, which cancels the
+    /// acquisition.
     pub(crate) async fn held(self) -> Result<Slots, AcquireError> {
         let Some(answer) = self.answer else {
             return Ok(self.slots);
@@ -86,7 +87,7 @@ impl PendingAcquire {
     }
 }
 
-/// Begins an acquisition with a claim of its own.
+/// Starts an acquisition with a dedicated claim.
 pub(crate) fn begin(
     engine: &Arc<Engine>,
     request: AcquireRequest,
@@ -99,7 +100,7 @@ pub(crate) fn begin(
     match (&request.plan.id, &request.plan.pod) {
         (Some(id), _) => hold.set_name(id),
         (None, None) => hold.set_name(&random::name("claim-")),
-        // A name in a pod costs a socket, so it is taken only once the claim is admitted.
+        // Locking a claim name in a pod costs a socket, so defer it until the request is admitted.
         (None, Some(pod)) => {
             if !engine.looked_for_left_behind.swap(true, Ordering::Relaxed) {
                 left_behind::release_later(engine, pod.clone(), request.plan.lease());
@@ -109,12 +110,12 @@ pub(crate) fn begin(
     let begun = launch(engine, hold, |counted, hold, reply| {
         acquire(counted, hold, request, reply)
     });
-    // It goes on for as long as an acquisition waits, so it begins after this one.
+    // The reaper runs only while an acquisition is waiting, so start it after this one.
     ended::look(engine);
     begun
 }
 
-/// Begins a task for an acquisition.
+/// Adds an acquisition to the engine's task count and spawns its task.
 pub(crate) fn launch<F>(
     engine: &Arc<Engine>,
     hold: Hold,
@@ -128,7 +129,7 @@ where
     Ok(follow(engine, counted, hold, work))
 }
 
-/// The same for an acquisition that is counted already.
+/// Like [`launch`], for an acquisition that is already counted.
 pub(super) fn follow<F>(
     engine: &Arc<Engine>,
     counted: Counted,

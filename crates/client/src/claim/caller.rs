@@ -1,4 +1,4 @@
-//! The caller of an acquisition: how long it waits, what ends the wait, and how it gets its answer.
+//! Tracks the caller of an acquisition: its timeout, cancellation and reply channel.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use crate::engine::Engine;
 use crate::hold::{EventKind, Events, Hold, Intent};
 use crate::store::why;
 
-/// After this time the log says what an acquisition waits for.
+/// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// Why the caller stopped waiting for an acquisition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GaveUp {
-    /// Its timeout is over.
+    /// The timeout expired.
     TimedOut,
     /// The caller's token was cancelled.
     Cancelled,
     /// The client was closed.
     Closed,
-    /// The guard has ended, or its future was dropped.
+    /// The guard was released or its future was dropped.
     Ended(Intent),
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Caller {
     engine: Arc<Engine>,
     hold: Arc<Hold>,
     plan: Arc<Plan>,
-    /// `None` once the caller has its answer.
+    /// `None` once the result has been sent.
     reply: Option<Reply>,
     begun: Stamp,
     deadline: Option<Instant>,
@@ -81,7 +81,7 @@ impl Caller {
         caller
     }
 
-    /// Logs what the acquisition waits for, if it waits for long.
+    /// Logs the cause if the acquisition is still waiting after [`LONG_WAIT`].
     fn log_long_wait(&self) {
         let (engine, hold) = (Arc::downgrade(&self.engine), Arc::downgrade(&self.hold));
         let plan = Arc::clone(&self.plan);
@@ -99,12 +99,12 @@ impl Caller {
         });
     }
 
-    /// What the caller asks for.
+    /// Returns the caller's request.
     pub(crate) fn plan(&self) -> &Arc<Plan> {
         &self.plan
     }
 
-    /// Returns whether the caller has no response yet.
+    /// Returns whether the caller is still waiting for its result.
     pub(super) fn is_waiting(&self) -> bool {
         self.reply.is_some()
     }
@@ -118,7 +118,8 @@ impl Caller {
         }
     }
 
-    /// Waits until the caller gives up, and answers it. Once it has its answer, only the end of the guard counts.
+    /// Waits until the caller gives up, and sends it the matching error. After the result has been
+    /// sent, only waits for the guard to be dropped.
     pub(crate) async fn gives_up(&mut self) -> GaveUp {
         let waits = self.reply.is_some();
         let (has_ended, deadline) = (self.ended, self.deadline);
@@ -128,7 +129,7 @@ impl Caller {
                 std::future::pending::<()>().await;
             }
             let ended = intents.wait_for(|intent| *intent != Intent::Keep);
-            // The sender is a part of `self.hold`, so it lives as long as this receiver.
+            // `self.hold` owns the sender, so it outlives this receiver.
             ended.await.map_or(Intent::Release, |intent| *intent)
         };
         let cancelled = async {
@@ -154,7 +155,7 @@ impl Caller {
         match why {
             GaveUp::Ended(Intent::Yield) => self.fail(AcquireError::IdConflict {
                 id: self.hold.name().to_owned(),
-                detail: "a later acquisition of this client has taken it over".to_owned(),
+                detail: "a later acquisition by this client took it over".to_owned(),
             }),
             GaveUp::Ended(_) => self.reply = None,
             GaveUp::Closed => self.fail(AcquireError::Closed),
@@ -164,7 +165,7 @@ impl Caller {
             }
             GaveUp::TimedOut if self.tried_once => {
                 let silent = match self.hold.uid().is_empty() {
-                    true => "the API server does not answer",
+                    true => "the API server did not respond",
                     false => why::UNANSWERED,
                 };
                 let why = format!(
@@ -178,31 +179,31 @@ impl Caller {
         }
     }
 
-    /// The controller asks for slots back.
+    /// Invokes the recall callback, if any.
     pub(super) fn recalled(&self) {
         if let Some(recalled) = &self.recalled {
             recalled(&self.hold);
         }
     }
 
-    /// How long the caller has waited.
+    /// Returns how long the caller has been waiting.
     pub(crate) fn waited(&self) -> Duration {
         self.engine.now().at_most_since(self.begun)
     }
 
-    /// Tells the caller that its slots are granted. False if the caller has gone.
+    /// Notifies the caller of the grant. Returns false if the caller is gone.
     pub(crate) fn succeed(&mut self) -> bool {
         let now = self.engine.now();
         self.hold.grant(|it| it.notified_at = Some(now));
         self.answer(Ok(()))
     }
 
-    /// Tells the caller why the acquisition failed.
+    /// Sends an error to the caller.
     pub(crate) fn fail(&mut self, error: AcquireError) {
         self.answer(Err(error));
     }
 
-    /// The controller reports that the timeout is over.
+    /// Handles a timeout reported by the controller.
     pub(crate) fn timed_out(&mut self) {
         let waited = self.waited();
         if waited >= self.retries_within {
@@ -215,8 +216,8 @@ impl Caller {
         });
     }
 
-    /// Answers a caller whose timeout is over: the error says what stands in the way. Unless the controller reported the
-    /// timeout (`is_answered`), this also checks that the API server still answers.
+    /// Sends a timeout error that explains what blocked the request. Unless the controller reported
+    /// the timeout (`from_controller`), also checks that the API server is still responding.
     fn late(&mut self, is_answered: bool) {
         let Some(reply) = self.reply.take() else {
             return;
@@ -244,20 +245,20 @@ impl Caller {
                     }
                 }
                 Err(why) => AcquireError::Unavailable(format!(
-                    "{request}: the API server does not answer after {}: {why}",
+                    "{request}: the API server did not respond after {}: {why}",
                     seconds(waited)
                 )),
             };
-            // A caller that has gone meanwhile needs no answer.
+            // The caller may be gone by now.
             let _ = reply.send(Err(error));
         });
-        // Start looking before the claim is released: a released claim has no place in the queue.
+        // Start the diagnosis before the claim is released and loses its queue position.
         if answer.as_mut().now_or_never().is_none() {
             self.engine.spawn(answer);
         }
     }
 
-    /// Answers the caller, once. Returns whether the caller was still there.
+    /// Sends the result, at most once. Returns whether the caller received it.
     fn answer(&mut self, answer: Result<(), AcquireError>) -> bool {
         let reply = self.reply.take();
         reply.is_some_and(|reply| reply.send(answer).is_ok())

@@ -1,13 +1,15 @@
-//! How an acquisition gets a claim: it creates one, or takes over the claim of its name. A part of [`Life`], without I/O.
+//! The `Claiming` state of [`ClaimLifecycle`]: creates a claim, or takes over an existing one with
+//! the same name. No I/O.
 //!
-//! A name is an idempotency key. If the answer to a create was lost, the client sends the create again with the same name,
-//! and finds the claim that the first one made.
+//! The name is an idempotency key. If the response to a create is lost, the client retries with the
+//! same name and finds the claim from the first attempt.
 //!
-//! If the caller chose the id of the claim, an existing claim is taken over if the same user asked for the same. For this,
-//! the client replaces the session of the claim; the server refuses that if the claim has changed since it was read. A
-//! claim that has ended, or is ending, has to disappear first. A detached claim is only taken over, never created.
+//! If the caller chose the ID, an existing claim is taken over provided that its user and request
+//! match. A takeover is a compare-and-swap of the claim's session: the server rejects it if the
+//! claim has changed since it was read. A claim that is finished or terminating must be deleted
+//! first. A detached claim is only taken over, never created.
 //!
-//! [`Life`]: super::life::Life
+//! [`ClaimLifecycle`]: super::lifecycle::ClaimLifecycle
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,78 +21,79 @@ use crate::hold::Origin;
 use crate::store::{ClaimVersion, StoreError, Swap};
 use sluice_api::claim::{ClaimPhase, PodReference};
 
-/// An acquisition fails after the server has not answered for this long.
+/// How long the server may be unresponsive before the acquisition fails.
 const UNANSWERED_MAX: Duration = Duration::from_secs(30);
-/// The same for an acquisition that tries once.
+/// Like [`NO_RESPONSE_TIMEOUT`], for a try-once request.
 const TRY_UNANSWERED_MAX: Duration = Duration::from_secs(1);
-/// How long to wait until an ended claim has disappeared and its name is free.
+/// How long to wait for a finished claim to be deleted, which frees its name.
 const ROOM_MAX: Duration = Duration::from_secs(120);
-/// First pause before another try.
+/// Initial retry backoff.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause before another try.
+/// Maximum retry backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// What an acquisition asks for. It does not change.
+/// The immutable parameters of an acquisition.
 #[derive(Clone, Debug)]
 pub(super) struct ClaimTerms {
     pub(super) plan: Arc<Plan>,
     /// Name of the claim.
     pub(super) name: String,
-    /// Id of this client's session. Claims with this session belong to this client.
+    /// This client's session ID, which identifies the claims that it owns.
     pub(super) session: String,
     pub(super) namespace: String,
-    /// UID of the claim that an earlier acquisition of this client held under this name, and has given up.
+    /// UID of the claim that an earlier acquisition by this client held under this name and has
+    /// given up.
     pub(super) former: Option<String>,
-    /// An earlier acquisition of this client got no answer to its create of this name.
+    /// Whether an earlier create of this name by this client has an unknown outcome.
     pub(super) unanswered: bool,
     /// The detached claim to resume, and the pod of this process.
     pub(super) detached: Option<(ClaimRef, Option<PodReference>)>,
 }
 
-/// A claim that this client has, and how it got the claim.
+/// A claim owned by this client, and how it was obtained.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Claimed {
     pub(super) claim: Arc<ClaimVersion>,
     pub(super) origin: Origin,
 }
 
-/// Gets a claim for an acquisition.
+/// The state of an acquisition that has no claim yet.
 #[derive(Debug)]
 pub(super) struct Claiming {
     terms: Arc<ClaimTerms>,
-    /// The request to send next. If there is none, `missing` chooses one.
+    /// The request to send next. If `None`, `default_request` chooses one.
     next: Option<Call>,
-    /// Start and length of the pause before the next request.
+    /// Start and length of the delay before the next request.
     pause: (Stamp, Duration),
     backoff: Backoff,
-    /// The name under which the server knows us, once we have asked for it.
+    /// The authenticated user name, once it has been queried.
     user: Option<String>,
     /// Limits that may have to be created first.
     limits: Vec<String>,
     unanswered_since: Option<Stamp>,
-    /// Since when a claim that has ended occupies the name.
+    /// When a finished claim was first found occupying the name.
     taken_since: Option<Stamp>,
     /// When the first create was sent.
     first_sent: Option<Stamp>,
-    /// The answer to a create was lost: it may still make a claim.
+    /// Whether a create got no response, and so may still be applied.
     open: bool,
-    /// The last takeover that was sent. If the server refused it, an earlier one with the same number may have been
-    /// applied.
+    /// The last takeover sent. Even if it was rejected, an earlier one with the same sequence
+    /// number may have been applied.
     swap: Option<Swapped>,
-    /// This process has locked the claim's name in its pod. Needed only for claims that live as long as a pod.
+    /// Whether this process has locked the claim name in its pod. Only needed for pod-bound claims.
     name_taken: bool,
 }
 
-/// A takeover that was sent.
+/// A takeover that has been sent.
 #[derive(Debug)]
 struct Swapped {
     swap: Swap,
     sent: Stamp,
-    /// The former holder is known to have given up the claim.
+    /// Whether the previous holder is known to have given up the claim.
     former_ended: bool,
 }
 
-/// The result of a step. `None`: there is no claim yet.
+/// The result of a step; `None` if there is no claim yet.
 type Step = Result<Option<Claimed>, AcquireError>;
 
 impl Claiming {
@@ -111,13 +114,13 @@ impl Claiming {
         }
     }
 
-    /// How long until the next request is to be sent.
+    /// Returns the time until the next request is due.
     pub(super) fn due_in(&self, now: Stamp) -> Duration {
         let (since, pause) = self.pause;
         pause.saturating_sub(now.at_most_since(since))
     }
 
-    /// Returns the next request. The caller sends it now.
+    /// Returns the next request, which the caller must send immediately.
     pub(super) fn send(&mut self, now: Stamp) -> Call {
         let request = self.next.take().unwrap_or_else(|| self.missing());
         if matches!(request, Call::Create(_)) {
@@ -126,7 +129,8 @@ impl Claiming {
         request
     }
 
-    /// The request for the next thing that is still missing.
+    /// Returns the request for the first missing prerequisite: the user name, a limit, or the claim
+    /// itself.
     fn missing(&self) -> Call {
         if self.terms.detached.is_some() {
             return Call::Read;
@@ -138,17 +142,18 @@ impl Claiming {
         }
     }
 
-    /// Whether a create without an answer may still make a claim of this name.
+    /// Returns whether a create with an unknown outcome may still be applied.
     pub(super) fn is_open(&self) -> bool {
         self.open
     }
 
-    /// UID of a claim that we may have taken over, if the answer is not known. Its former holder may still use the claim.
+    /// Returns the UID of a claim whose takeover has an unknown outcome. The previous holder may
+    /// still be using it.
     pub(super) fn may_have_swapped(&self) -> Option<&str> {
         self.swap.as_ref().map(|it| it.swap.at.uid.as_str())
     }
 
-    /// Handles the answer to a request.
+    /// Handles the response to a request.
     pub(super) fn answered(
         &mut self,
         request: &Call,
@@ -165,7 +170,7 @@ impl Claiming {
                 Ok(None)
             }
             (Call::Limit(key), Err(StoreError::Forbidden(why))) => Err(AcquireError::Forbidden(
-                format!("limit {key} cannot be created where it is missing: {why}"),
+                format!("failed to create missing limit {key}: {why}"),
             )),
             (Call::Create(_), Ok(Answer::Written(claim))) => Ok(Some(self.created(claim, at))),
             (Call::Create(_), Err(StoreError::Exists(_))) => self.at_once(Call::Read),
@@ -177,14 +182,15 @@ impl Claiming {
                 }
             }
             (Call::Read, Ok(_)) if self.terms.detached.is_some() => {
-                Err(self.missing_claim("it is gone: its lease has run out"))
+                Err(self.missing_claim("the claim no longer exists because its lease expired"))
             }
             (Call::TakeName, Ok(_)) => {
                 self.name_taken = true;
                 self.at_once(Call::Read)
             }
             (Call::TakeOver(_), Ok(Answer::Written(claim))) => Ok(self.taken_over(claim, at)),
-            // The claim is gone, or has changed since it was read: the next request shows which.
+            // The claim was deleted or has changed since it was read; the next request determines
+            // which.
             (
                 Call::TakeOver(_) | Call::Delete(_) | Call::Release(..),
                 Err(StoreError::NotFound(_) | StoreError::Refused(_)),
@@ -199,7 +205,8 @@ impl Claiming {
         }
     }
 
-    /// The server made no decision: tries again, until that has lasted for too long.
+    /// Retries after a timeout or an overload response, or fails if those have persisted for too
+    /// long.
     fn again(&mut self, error: &StoreError, at: &Moment) -> Step {
         let since = *self.unanswered_since.get_or_insert(at.now);
         let most = match self.terms.plan.timeout {
@@ -224,7 +231,7 @@ impl Claiming {
         }
         let own = found.spec.session == terms.session;
         let former = terms.former.as_deref() == Some(found.uid.as_str());
-        // A copy of this process has our session too, so the session alone proves nothing.
+        // A clone of this process has the same session, so a matching session is not enough.
         let is_untouched = found.spec.renew.seq == 0 && !settled;
         let is_lost_answer = (self.open || terms.unanswered) && !former && is_untouched;
         if own && is_lost_answer && plan.difference(&found.spec, &found.spec.user).is_none() {
@@ -232,74 +239,77 @@ impl Claiming {
         }
         let user = self.user.as_deref().unwrap_or_default();
         if plan.id.is_none() && plan.pod.is_some() {
-            // The claim is from before this container restarted. We have locked its name, so no process of this network uses it.
+            // The claim predates a restart of this container. We hold its name lock, so no process
+            // in this network namespace is using it.
             let unused = place::names_prove(&found.spec.session, &terms.session);
             if found.spec.user != user || found.spec.pod_ref != plan.spec.pod_ref {
-                let why = "its name is that of a claim of another user, or of another pod";
+                let why = "its name is used by a claim of another user or pod";
                 return Err(self.conflict(why));
             }
             let mut former = found.spec.clone();
             if found.status.phase == ClaimPhase::Granted {
-                // The claim is granted, so its timeout does not matter any more.
+                // The timeout is irrelevant once the claim is granted.
                 former.timeout_seconds = plan.spec.timeout_seconds;
             }
             return match plan.difference(&former, user) {
-                // How often a former process used a reusable claim is not known, so its next token is not known either.
+                // A reusable claim cannot be taken over: its use count, and hence its next token,
+                // is unknown.
                 None if !found.spec.reusable => self.take_over(found, unused, at),
                 _ if unused => self.at_once(Call::Release(found.at(), found.spec.renew.seq)),
                 _ => Err(self.conflict(
-                    "a program of this pod that runs in another network has its name, and may use it",
+                    "its name belongs to a process of this pod in another network namespace, which may still be using it",
                 )),
             };
         }
         if plan.id.is_none() {
             // The name is random, so this is no coincidence: the claim belongs to another client.
-            return Err(self.conflict("its name is taken"));
+            return Err(self.conflict("its name is already in use"));
         }
         if let Some(difference) = plan.difference(&found.spec, user) {
             return Err(self.conflict(&difference));
         }
-        // If the session is not ours any more, another process has taken the claim over, and may use it.
+        // If the session is no longer ours, another process has taken over the claim and may be
+        // using it.
         self.take_over(found, former && own, at)
     }
 
-    /// Takes over a detached claim. Its former holder is known to have given it up.
+    /// Takes over a detached claim, whose previous holder is known to have given it up.
     fn found_detached(&mut self, found: &Arc<ClaimVersion>, at: &Moment) -> Step {
         let terms = Arc::clone(&self.terms);
         let Some((claim, pod)) = &terms.detached else {
             return self.later(at);
         };
         if found.uid != claim.uid {
-            return Err(self.missing_claim("it is gone: its lease has run out"));
+            return Err(self.missing_claim("the claim no longer exists because its lease expired"));
         }
         if self.has_swapped(found) {
             return Ok(self.taken_over(Arc::clone(found), at));
         }
         if found.spec.session != claim.session {
-            return Err(self.conflict("it was resumed already"));
+            return Err(self.conflict("it has already been resumed"));
         }
         if found.is_ending() || found.status.phase != ClaimPhase::Granted {
-            return Err(self.missing_claim("it is not granted any more"));
+            return Err(self.missing_claim("the claim is no longer granted"));
         }
         match &found.spec.pod_ref {
             Some(lives_as) if pod.as_ref() != Some(lives_as) => {
                 Err(AcquireError::Invalid(format!(
-                    "claim {} lives as long as pod {}: only a client of that pod (ClientBuilder::pod) can resume it",
+                    "claim {} is bound to pod {}: only a client in that pod (ClientBuilder::pod) can resume it",
                     claim.name, lives_as.name
                 )))
             }
-            // The former process unlocks the name a moment after it has detached the claim.
+            // The previous process unlocks the name shortly after detaching the claim.
             Some(_) if !self.name_taken => self.at_once(Call::TakeName),
             _ => self.take_over(found, true, at),
         }
     }
 
-    /// Waits until a claim that has ended, or is ending, has disappeared. Deletes it if that is needed.
+    /// Waits for a finished or terminating claim to disappear, deleting it if necessary.
     fn make_room(&mut self, found: &ClaimVersion, at: &Moment) -> Step {
         let since = *self.taken_since.get_or_insert(at.now);
         if at.now.at_most_since(since) > ROOM_MAX {
             let why = format!(
-                "claim {}, which has ended, does not go away",
+                "timed out waiting for finished claim {} to be deleted",
                 self.terms.name
             );
             return Err(self.unavailable(&why));
@@ -310,7 +320,7 @@ impl Claiming {
         self.later(at)
     }
 
-    /// Takes over a claim that was read: replaces its session by ours.
+    /// Takes over `found` by replacing its session with ours.
     fn take_over(&mut self, found: &ClaimVersion, former_ended: bool, at: &Moment) -> Step {
         let swap = Swap {
             at: found.at(),
@@ -319,7 +329,8 @@ impl Claiming {
             session: self.terms.session.clone(),
             new_seq: found.spec.renew.seq.saturating_add(1),
         };
-        // An earlier takeover with the same number may be the one that was applied: the lease counts from the first.
+        // An earlier takeover with the same sequence number may be the one that was applied, so
+        // measure the lease from the first.
         let before = self.swap.as_ref().filter(|before| {
             before.swap.at.uid == swap.at.uid && before.swap.new_seq == swap.new_seq
         });
@@ -332,7 +343,8 @@ impl Claiming {
         self.at_once(Call::TakeOver(swap))
     }
 
-    /// Whether our takeover was applied although its answer was lost. No other process writes our session.
+    /// Returns whether our takeover was applied even though its response was lost. No other process
+    /// writes our session.
     fn has_swapped(&self, found: &ClaimVersion) -> bool {
         self.swap.as_ref().is_some_and(|Swapped { swap, .. }| {
             swap.at.session != swap.session
@@ -342,7 +354,7 @@ impl Claiming {
         })
     }
 
-    /// The claim that we have taken over.
+    /// Returns the result of a successful takeover.
     fn taken_over(&self, claim: Arc<ClaimVersion>, at: &Moment) -> Option<Claimed> {
         let swapped = self.swap.as_ref()?;
         let (sent, former_ended) = (swapped.sent, swapped.former_ended);
@@ -357,7 +369,7 @@ impl Claiming {
         Some(Claimed { claim, origin })
     }
 
-    /// The claim that our own create has made.
+    /// Returns the result of a successful create.
     fn created(&self, claim: Arc<ClaimVersion>, at: &Moment) -> Claimed {
         let first_sent = self.first_sent.unwrap_or(at.now);
         let origin = Origin::Created { first_sent };
@@ -369,7 +381,7 @@ impl Claiming {
         Ok(None)
     }
 
-    /// Another try, after a pause.
+    /// Schedules a retry with backoff.
     fn later(&mut self, at: &Moment) -> Step {
         self.pause = (at.now, self.backoff.pause(at.roll));
         Ok(None)
@@ -380,8 +392,8 @@ impl Claiming {
         match error {
             StoreError::Forbidden(why) if self.terms.plan.spec.pod_ref.is_some() => {
                 AcquireError::Forbidden(format!(
-                    "{why} (for the SDK: ask with no pod, and for `sluice run`: without --pod; or run in that pod, \
-                     with the token that is mounted there)"
+                    "{why} (run in that pod with its mounted token, or do not bind the claim to a pod: omit the pod in the SDK, \
+                     or --pod for `sluice run`)"
                 ))
             }
             StoreError::Forbidden(why) => AcquireError::Forbidden(why),
@@ -391,7 +403,7 @@ impl Claiming {
             StoreError::NotFound(why) => AcquireError::Missing {
                 request: shown.clone(),
                 detail: format!(
-                    "{why}; is Sluice installed, and does namespace {} exist?",
+                    "{why}; check that Sluice is installed and that namespace {} exists",
                     self.terms.namespace
                 ),
             },

@@ -1,6 +1,7 @@
 //! Explains why an acquisition is still waiting, for its timeout error and for the log.
 //!
-//! Acquisitions without a claim of their own share one set of reads, because there can be thousands of them.
+//! Acquisitions without a dedicated claim share one set of reads, because there can be thousands of
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;

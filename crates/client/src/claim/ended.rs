@@ -1,8 +1,10 @@
-//! Releases what ended processes of this machine kept for their next acquisition, while an acquisition of this client waits.
+//! Releases idle claims left by dead processes on this host. Runs while this client has an
+//! acquisition waiting.
 //!
-//! A process that ends without its exit handlers gives nothing back. Its own record and the kernel prove that it has ended and used
-//! none of these claims (`record`). Processes on other machines have no such proof, and wait for the lease. Tested by
-//! `tests/it/sdk/ended.rs`.
+//! A process that dies without running its exit handlers releases nothing. Its unlocked idle-claims
+//! file (`engine/idle_claims_file.rs`) proves that it has exited and was not using the claims
+//! listed there. Processes on other hosts have no such proof and must wait for the leases to
+//! expire. Tested by `tests/it/sdk/ended.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +16,10 @@ use crate::engine::Engine;
 use crate::engine::record::{self, Ended};
 use crate::store::StoreError;
 
-/// Pause between two looks.
+/// Interval between scans for dead processes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Looks now, and again for as long as an acquisition waits.
+/// Spawns a task that scans immediately, and then periodically while any acquisition is waiting.
 pub(super) fn look(engine: &Arc<Engine>) {
     let Some(address) = engine.store().address() else {
         return;
@@ -34,7 +36,8 @@ pub(super) fn look(engine: &Arc<Engine>) {
             for ended in record::ended(&address) {
                 release(&engine, ended).await;
             }
-            // An acquisition that begins between the two checks finds the flag down, and looks itself.
+            // An acquisition that starts between the two checks finds the flag cleared and spawns a
+            // new task.
             engine.looks_for_ended.store(false, Ordering::Release);
             if !engine.has_waiting() || engine.looks_for_ended.swap(true, Ordering::AcqRel) {
                 return;
@@ -51,7 +54,7 @@ async fn release(engine: &Engine, ended: Ended) {
         let found = match store.get(name).await {
             Ok(Some(found)) => found,
             Ok(None) => continue,
-            // The file stays, for the next look.
+            // Keep the file for the next scan.
             Err(_) => return,
         };
         if found.uid != *uid || found.spec.session != ended.session || found.is_ending() {
@@ -59,7 +62,7 @@ async fn release(engine: &Engine, ended: Ended) {
         }
         match store.release(&found.at()).await {
             Ok(_) => {
-                debug!(target: "sluice::client", claim = name, "released what an ended process kept");
+                debug!(target: "sluice::client", claim = name, "released an idle claim left by a dead process");
             }
             Err(StoreError::NotFound(_) | StoreError::Refused(_)) => {}
             Err(_) => return,

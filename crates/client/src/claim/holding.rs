@@ -1,11 +1,14 @@
-//! How a granted claim is held: the client renews it, or only reads it if the claim lives as long as its pod. A part of
-//! [`Life`](super::life::Life), without I/O. [`ClaimLease`] decides what an answer means for the holder.
+//! The `Held` state of [`ClaimLifecycle`](super::lifecycle::ClaimLifecycle): renews a granted
+//! claim, or polls it if it is pod-bound. No I/O.
+//!
+//! [`ClaimLease`] decides how each response affects the holder.
 
 use super::messages::{Answer, Call, Moment, Renewal};
 use crate::hold::ClaimLease;
 use crate::store::{ClaimVersion, StoreError};
 
-/// The request to send now, if one is due. `stale`: the watch may have missed a change.
+/// Returns the request that is due now, if any. `stale` means that the watch may have missed a
+/// change.
 pub(super) fn due(
     claim: &ClaimVersion,
     stale: bool,
@@ -24,7 +27,7 @@ pub(super) fn due(
         within: lease.try_timeout(),
         copies: lease.copies(),
     };
-    // A claim that lives as long as its pod needs no renewal: reading it shows whether it was taken away.
+    // A pod-bound claim needs no renewal; a read is enough to detect a revocation.
     let only_looks = claim.spec.pod_ref.is_some() && !lease.needs_less();
     Some(match only_looks {
         true => Call::Confirm(renewal),
@@ -32,7 +35,7 @@ pub(super) fn due(
     })
 }
 
-/// Handles an answer. Returns whether the claim has to be read next.
+/// Handles a response. Returns whether the claim must be read next.
 pub(super) fn answered(
     request: &Call,
     answer: Result<Answer, StoreError>,
@@ -57,7 +60,7 @@ pub(super) fn answered(
             lease.vanished();
             false
         }
-        // The next renewal shows the claim anyway.
+        // The next renewal returns the claim anyway.
         (Call::Read, Err(_)) => false,
         (_, Err(error)) => {
             lease.missed(at.now, at.roll);

@@ -1,11 +1,12 @@
-//! Releases claims that a former process of this container held and the present process does not ask for.
+//! Releases claims left by a previous process in this container that the current process does not
+//! request again.
 //!
-//! Such claims live as long as the pod. Without this, a program that restarts with fewer tasks would keep slots that it
-//! does not use.
+//! Such claims are pod-bound and never expire, so an application that restarts with fewer tasks
+//! would otherwise leak slots.
 //!
-//! The lock on a claim's name ([`crate::engine::name_lock`]) shows whether a process uses the claim. A detached claim is unused
-//! until a process resumes it. The rule is the same as for claims without a pod: a claim that was unused for a whole lease
-//! is free. Tested in `tests/it/sdk/pods.rs`.
+//! The name lock ([`crate::engine::name_lock`]) indicates whether a process is using a claim. A
+//! detached claim is unused until it is resumed, so the same rule applies as for ordinary claims: a
+//! claim is freed only after it has been unused for a full lease. Tested in `tests/it/sdk/pods.rs`.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
@@ -17,19 +18,19 @@ use crate::data::{Backoff, Pod};
 use crate::engine::{Engine, name_lock, place};
 use crate::store::{ClaimVersion, StoreError};
 
-/// Most tries to list the pod's claims while the server does not answer.
+/// Maximum number of attempts to list the pod's claims.
 const TRIES: usize = 20;
-/// First pause between two tries.
+/// Initial retry backoff.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause between two tries.
+/// Maximum retry backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// UID and session of a claim: the session changes when another process takes the claim over.
+/// The UID and session of a claim. The session changes when another process takes the claim over.
 type Had = (String, String);
 
-/// Looks for claims without a holder now, and again after one lease. Releases those that had no holder both times.
+/// Scans for unused claims now and again after one lease, and releases those found both times.
 pub(crate) fn release_later(engine: &Arc<Engine>, pod: Pod, lease: Duration) {
-    // The engine may end while this task waits.
+    // The engine may be dropped while this task is sleeping.
     let engine_or_gone = Arc::downgrade(engine);
     engine.spawn(async move {
         let now = looked(&engine_or_gone, &pod, &HashSet::new()).await;
@@ -40,7 +41,8 @@ pub(crate) fn release_later(engine: &Arc<Engine>, pod: Pod, lease: Duration) {
     });
 }
 
-/// Looks until the server answers. `None`: it does not answer, or refuses, or the engine has ended.
+/// Calls [`scan`] with retries. Returns `None` if all attempts fail, permission is denied, or the
+/// engine is gone.
 async fn looked(engine: &Weak<Engine>, pod: &Pod, before: &HashSet<Had>) -> Option<HashSet<Had>> {
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     for _ in 0..TRIES {
@@ -50,11 +52,11 @@ async fn looked(engine: &Weak<Engine>, pod: &Pod, before: &HashSet<Had>) -> Opti
         let asked = match looked {
             Ok(unheld) => return Some(unheld),
             Err(StoreError::Forbidden(why)) => {
-                warn!(target: "sluice::client", why, "what a former process of this container held is not released");
+                warn!(target: "sluice::client", why, "failed to release claims left by a previous process in this container");
                 return None;
             }
             Err(error) => {
-                debug!(target: "sluice::client", %error, "former claims are looked for again");
+                debug!(target: "sluice::client", %error, "failed to check for claims left by a previous process; will retry");
                 error.pause()
             }
         };
@@ -63,7 +65,8 @@ async fn looked(engine: &Weak<Engine>, pod: &Pod, before: &HashSet<Had>) -> Opti
     None
 }
 
-/// Returns the claims of this container that no process uses. Releases those that are in `before` too.
+/// Returns this container's claims that no process is using, and releases those that are also in
+/// `before`.
 async fn look(
     engine: &Engine,
     pod: &Pod,
@@ -88,18 +91,21 @@ async fn look(
 }
 
 async fn release(engine: &Engine, claim: &ClaimVersion) -> Result<(), StoreError> {
-    // An acquisition may have taken the claim just now.
+    // An acquisition may have locked the name since the check.
     let Some(name) = engine.claim_names.take(&claim.name) else {
         return Ok(());
     };
     if name.is_guarded() {
-        let why = format!("the command under claim {} is just being ended", claim.name);
+        let why = format!(
+            "the command running under claim {} is still being terminated",
+            claim.name
+        );
         return Err(StoreError::Unknown(why));
     }
-    // The server refuses if the claim was taken over since it was listed.
+    // The server rejects the release if the claim has been taken over since it was listed.
     match engine.store().release(&claim.at()).await {
         Ok(_) => {
-            debug!(target: "sluice::client", claim = claim.name, "released what a former process held");
+            debug!(target: "sluice::client", claim = claim.name, "released a claim left by a previous process");
             Ok(())
         }
         Err(StoreError::NotFound(_) | StoreError::Refused(_)) => Ok(()),

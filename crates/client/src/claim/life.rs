@@ -1,22 +1,25 @@
-//! The state machine of one claim, from the first request to its end. It does no I/O.
+//! Sans-I/O state machine for the lifecycle of one claim.
 //!
 //! ```text
-//!   Claiming ────► Waiting ────► Held ────► Releasing ────► Ended
-//!   creates it,    for its       renews     until that
-//!   or takes over  grant         it  │      has arrived
-//!   the one of                       │          ▲
-//!   its name                         └► Lost ───┘
+//!   Claiming ────► Waiting ────► Held ────► Releasing ────► Finished
+//!   create or      wait for      renew      retry until
+//!   take over      the grant      │         acknowledged
+//!                                 │             ▲
+//!                                 └──► Lost ────┘
 //! ```
 //!
-//! It receives events ([`Event`]) and returns actions ([`Act`]), which a task carries out. `claiming`, `holding` and
-//! `releasing` have the logic of these states. [`ClaimLease`] decides whether the holder may still believe that it holds
-//! the claim, and when it renews.
+//! It consumes [`LifecycleEvent`]s and returns [`Action`]s for the claim task to execute. The
+//! per-state logic is in `claiming`, `holding` and `releasing`. [`ClaimLease`] decides whether the
+//! lease is still valid and when to renew it.
 //!
-//! - A claim that another process may still use is not released: it ends with its lease.
-//! - A guard reports its slots as gone before the release is sent.
-//! - One request is under way at a time. Before there is a claim, a write is never cut off: it could leave a claim behind.
+//! Invariants:
 //!
-//! Never reads a clock. Tested in `life_tests.rs`, where answers are lost and callers give up at every step.
+//! - A claim that another process may still be using is never released; it is left to expire.
+//! - A guard stops reporting its slots as held before the release is sent.
+//! - At most one request is in flight. Until the claim exists, a write is never abandoned, because
+//!   that could leak a claim.
+//!
+//! Time is always passed in; this module never reads a clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +34,12 @@ use crate::store::{ClaimVersion, StoreError};
 use sluice_api::claim::{ClaimKind, ClaimPhase};
 use sluice_core::is_missing;
 
-/// Pause between two reads of a claim that waits, while the watch works.
+/// Poll interval for a pending claim while the watch is healthy.
 const READ_EVERY: Duration = Duration::from_secs(30);
-/// The same while the watch does not work.
+/// Poll interval for a pending claim while the watch is down.
 const READ_BLIND_EVERY: Duration = Duration::from_secs(2);
-/// How often a held claim checks its lease by the clock. Timers stand still while the machine is suspended.
+/// How often a held claim checks its lease against the clock, since timers stop while the machine
+/// is suspended.
 const TICK: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -47,13 +51,14 @@ enum State {
     },
     Held {
         handed_over: bool,
-        /// How many acquisitions may use the claim at the same time, as the caller was last told.
+        /// The number of concurrent uses allowed, as last reported to the caller.
         allowed: u32,
     },
     Lost(Loss),
     Releasing {
         releasing: Box<Releasing>,
-        /// The claim is released after it was lost. The guard knows of the loss already.
+        /// Whether the claim was lost before this release, in which case the guard has already been
+        /// notified.
         lost: bool,
     },
     Ended,
@@ -64,14 +69,15 @@ enum State {
 pub(super) struct Life {
     terms: Arc<ClaimTerms>,
     state: State,
-    /// The newest version of our claim; empty before there is one.
+    /// The latest version of our claim; empty until the claim exists.
     claim: Arc<ClaimVersion>,
     origin: Origin,
-    /// The last request, until it is answered.
+    /// The request awaiting a response.
     under_way: Option<Call>,
-    /// Start and length of a pause that an overloaded server asked for. Nothing is sent during it.
+    /// Start and length of the delay requested by an overloaded server. Nothing is sent until it
+    /// has passed.
     pause: (Stamp, Duration),
-    /// The claim has to be read, because the watch may have missed a change.
+    /// Whether the claim must be read because the watch may have missed a change.
     stale: bool,
     gave_up: bool,
     intent: Intent,
@@ -79,7 +85,7 @@ pub(super) struct Life {
 }
 
 impl Life {
-    /// Begins without a claim. These limits may have to be created first.
+    /// Creates a state machine with no claim yet. `limits` may have to be created first.
     pub(super) fn new(terms: ClaimTerms, limits: Vec<String>) -> Self {
         let terms = Arc::new(terms);
         let claiming = Claiming::new(Arc::clone(&terms), limits);
@@ -99,14 +105,15 @@ impl Life {
         }
     }
 
-    /// Begins with a claim that exists already.
+    /// Creates a state machine for an existing claim.
     pub(super) fn of(terms: ClaimTerms, claimed: Claimed, at: &Moment) -> Self {
         let mut life = Self::new(terms, Vec::new());
         life.state = life.claimed(claimed, at);
         life
     }
 
-    /// Returns a state machine that requests the same again, after this one has released its claim.
+    /// Returns a new state machine for the same request, for use after this one has released its
+    /// claim.
     pub(super) fn restart(&self) -> Self {
         Self::new(ClaimTerms::clone(&self.terms), Vec::new())
     }
@@ -116,12 +123,14 @@ impl Life {
         matches!(self.state, State::Waiting { .. })
     }
 
-    /// Whether the state machine can use versions of the claim now. Before that, the channel keeps the newest one.
+    /// Returns whether the current state consumes watch updates. Until it does, the channel retains
+    /// the latest one.
     pub(super) fn listens(&self) -> bool {
         matches!(self.state, State::Waiting { .. } | State::Held { .. })
     }
 
-    /// Handles an event, and returns the actions. `lease` is the lease of the claim, once it is granted.
+    /// Handles an event and returns the resulting actions. `lease` is set once the claim is
+    /// granted.
     pub(super) fn on(
         &mut self,
         event: Event,
@@ -151,7 +160,7 @@ impl Life {
         std::mem::take(&mut self.acts)
     }
 
-    /// How long until the state machine has to run again without an event, if ever.
+    /// Returns the time until the next timer event is needed, if any.
     pub(super) fn wakes_in(&self, lease: Option<&ClaimLease>, at: &Moment) -> Option<Duration> {
         let is_idle = self.under_way.is_none();
         let pause = self.pause_left(at);
@@ -174,22 +183,23 @@ impl Life {
             }
             _ => return None,
         };
-        // One millisecond more, because a timer may fire a moment early.
+        // Add a millisecond, because a timer may fire slightly early.
         Some(left + Duration::from_millis(1))
     }
 
-    /// The rest of a pause that an overloaded server asked for.
+    /// Returns the remainder of the delay requested by an overloaded server.
     fn pause_left(&self, at: &Moment) -> Duration {
         let (since, pause) = self.pause;
         pause.saturating_sub(at.now.at_most_since(since))
     }
 
-    /// Whether a request may be sent now.
+    /// Returns whether a request may be sent now.
     fn may_send(&self, at: &Moment) -> bool {
         self.under_way.is_none() && self.pause_left(at).is_zero()
     }
 
-    /// The next state, if there is one without another event. Sends the request that is due.
+    /// Sends any request that is due, and returns the next state if a transition is possible
+    /// without another event.
     fn next(&mut self, lease: &mut Option<ClaimLease>, at: &Moment) -> Option<State> {
         let is_wanted = self.is_wanted();
         let is_idle = self.may_send(at);
@@ -231,7 +241,7 @@ impl Life {
         }
     }
 
-    /// Handles an answer in the present state. Returns the next state, if it changes.
+    /// Handles a response. Returns the next state if there is a transition.
     fn answered(
         &mut self,
         request: &Call,
@@ -252,8 +262,8 @@ impl Life {
                     self.claim = claim;
                     None
                 }
-                Ok(_) => Some(self.fail("its claim was deleted while it waited")),
-                // The claim is read again later.
+                Ok(_) => Some(self.fail("the claim was deleted while waiting")),
+                // The next poll retries the read.
                 Err(_) => None,
             },
             State::Held { .. } => {
@@ -274,7 +284,7 @@ impl Life {
         }
     }
 
-    /// Handles a version of a claim with our name that the watch shows.
+    /// Handles a watch event for a claim with our name.
     fn seen(&mut self, claim: Arc<ClaimVersion>, lease: Option<&mut ClaimLease>, at: &Moment) {
         let is_ours = claim.uid == self.claim.uid;
         match (&self.state, lease) {
@@ -299,20 +309,21 @@ impl Life {
         }
     }
 
-    /// Waits for the grant, and handles the newest version of the claim. `due`: it is time to read the claim again.
+    /// Advances the `Waiting` state using the latest version of the claim. `due` means that it is
+    /// time to poll.
     fn wait(&mut self, due: bool, lease: &mut Option<ClaimLease>, at: &Moment) -> Option<State> {
         let claim = Arc::clone(&self.claim);
         let status = &claim.status;
         if claim.spec.session != self.terms.session {
             self.acts.push(Act::Fail(AcquireError::IdConflict {
                 id: self.terms.name.clone(),
-                detail: "another process has taken it over".to_owned(),
+                detail: "another process took it over".to_owned(),
             }));
             return Some(self.end(End::Over));
         }
         match status.phase {
             ClaimPhase::Pending if claim.is_ending() => {
-                Some(self.fail("another process released its claim"))
+                Some(self.fail("the claim was released by another process"))
             }
             ClaimPhase::Pending | ClaimPhase::Granted if !self.is_wanted() => {
                 Some(self.let_go(self.origin.former_may_believe(), None, at))
@@ -328,7 +339,8 @@ impl Life {
             }
             ClaimPhase::Pending => None,
             ClaimPhase::Granted if takes(&claim) => {
-                // Slots taken from a rate limit are not held, so the claim is done. The slots come back with time.
+                // Slots taken from a rate limit are not held but refill over time, so the claim is
+                // finished.
                 self.acts.push(Act::HandOver(claim));
                 Some(self.release(None, at))
             }
@@ -352,7 +364,7 @@ impl Life {
         }
     }
 
-    /// Holds a granted claim until it is lost, or its guard has ended.
+    /// Advances the `Held` state, which lasts until the claim is lost or its guard is dropped.
     fn hold(&mut self, handed_over: bool, lease: &mut ClaimLease, at: &Moment) -> Option<State> {
         let gave_up = self.gave_up && !handed_over;
         if gave_up || self.intent != Intent::Keep {
@@ -396,7 +408,7 @@ impl Life {
         self.claim.spec.pod_ref.is_some()
     }
 
-    /// The controller has ended a claim that waited.
+    /// Handles a pending claim that the controller moved to a final phase.
     fn refused(&mut self, claim: &ClaimVersion) -> State {
         let status = &claim.status;
         if is_missing(&status.reason) {
@@ -415,13 +427,14 @@ impl Life {
                 detail,
             }),
             phase => Act::Fail(AcquireError::Unavailable(format!(
-                "{request}: its claim is {phase:?} ({reason}) before it was held: {detail}"
+                "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: {detail}"
             ))),
         });
         self.end(End::Over)
     }
 
-    /// Gives up a claim that is not wanted any more. `former_may_believe`: it is then not released.
+    /// Gives up a claim that is no longer wanted. If `predecessor_may_hold`, it is left to expire
+    /// instead of being released.
     fn let_go(
         &mut self,
         former_may_believe: bool,
@@ -436,8 +449,8 @@ impl Life {
         }
     }
 
-    /// Handles the end of a lost claim's guard. Releases the claim if it is still ours, so that its slots may be free
-    /// before the lease ends.
+    /// Handles the drop of a lost claim's guard. Releases the claim if it is still ours, which may
+    /// free its slots before the lease expires.
     fn give_back(&mut self, loss: &Loss, lease: Option<&ClaimLease>, at: &Moment) -> State {
         let former_may_believe = lease.is_some_and(|lease| lease.former_may_believe(at.now));
         let is_ours = matches!(loss, Loss::Expired | Loss::Revoked(_)) && !former_may_believe;
@@ -456,7 +469,7 @@ impl Life {
     }
 
     fn release(&mut self, lease: Option<&ClaimLease>, at: &Moment) -> State {
-        // A release does not wait for the answer to a read or a renewal.
+        // Do not wait for an in-flight read or renewal.
         self.under_way = None;
         let pod = self.lives_as_its_pod();
         let numbers = self.numbers(lease);
@@ -468,13 +481,14 @@ impl Life {
         }
     }
 
-    /// The numbers of the claim's renewals. Without a lease it was never renewed by us.
+    /// Returns the claim's renewal sequence. Without a lease, this process has never renewed the
+    /// claim.
     fn numbers(&self, lease: Option<&ClaimLease>) -> Numbers {
         let first = || Numbers::new(self.claim.spec.renew.seq);
         lease.map_or_else(first, |lease| lease.numbers().clone())
     }
 
-    /// The claim has ended, and the caller gets this message as an error.
+    /// Finishes the task and fails the acquisition with this message.
     fn fail(&mut self, why: &str) -> State {
         let why = format!("{}: {why}", self.terms.plan.shown);
         self.acts.push(Act::Fail(AcquireError::Unavailable(why)));
@@ -488,7 +502,7 @@ impl Life {
     }
 }
 
-/// The result of an acquisition that got no claim.
+/// Returns the outcome of an acquisition that got no claim.
 fn nothing(claiming: &Claiming, error: Option<AcquireError>) -> End {
     End::Nothing {
         error,
@@ -497,7 +511,7 @@ fn nothing(claiming: &Claiming, error: Option<AcquireError>) -> End {
     }
 }
 
-/// Pause between two reads of a claim that waits, varied by up to 20 %.
+/// Returns the poll interval for a pending claim, with up to 20% jitter.
 fn read_every(spread: f64, at: &Moment) -> Duration {
     let every = match at.watched {
         true => READ_EVERY,
@@ -506,7 +520,7 @@ fn read_every(spread: f64, at: &Moment) -> Duration {
     every.mul_f64(0.8 + 0.4 * spread)
 }
 
-/// Whether the claim only takes slots from a rate limit, and holds nothing.
+/// Returns whether the claim is a one-off take from a rate limit, which holds nothing.
 pub(super) fn takes(claim: &ClaimVersion) -> bool {
     claim.spec.kind == ClaimKind::RateLimit && claim.status.comes_back.is_none()
 }

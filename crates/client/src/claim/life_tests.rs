@@ -1,5 +1,5 @@
-//! Runs the state machine against a small simulated server, which loses answers, applies requests late and is overloaded at
-//! times, while callers give up and guards end at any moment.
+//! Randomized tests of the state machine against a fake server that drops responses, applies
+//! requests late and reports overload. Callers give up and guards are dropped at arbitrary points.
 
 use fastrand::Rng;
 
@@ -14,16 +14,16 @@ const SESSION: &str = "ours";
 const OTHER: &str = "theirs";
 const USER: &str = "alice";
 
-/// One claim of one name, and a controller that grants it and cleans up.
+/// A fake server with a single claim name, and a controller that grants and cleans up the claim.
 #[derive(Default)]
 struct Server {
     claim: Option<ClaimVersion>,
-    /// Requests that the server applies only after their sender has stopped waiting.
+    /// Requests that are applied only after their sender has timed out.
     late: Vec<Call>,
     writes: u64,
-    /// When the claim was taken over while its former holder still held it.
+    /// When the claim was taken over from a previous holder that still held it.
     swapped: Option<Stamp>,
-    /// When it was released.
+    /// When the claim was released.
     released: Option<Stamp>,
 }
 
@@ -99,7 +99,7 @@ impl Server {
         }
     }
 
-    /// The controller does one thing, if there is one to do.
+    /// Runs one step of the controller.
     fn control(&mut self) {
         let Some(claim) = &self.claim else { return };
         if claim.spec.release || claim.status.phase.is_final() {
@@ -158,11 +158,11 @@ struct Run {
     server: Server,
     end: End,
     handed_over: Option<Stamp>,
-    /// UID of the claim that was ours.
+    /// UID of the claim that the state machine obtained.
     claimed: Option<String>,
 }
 
-/// Runs the state machine to its end. Of ten requests, about `faults` fail in one way or another.
+/// Runs the state machine to completion. About `faults` in ten requests fail.
 fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
     let (mut life, mut lease) = (life(), None);
     let mut time = Duration::from_secs(1_000);
@@ -177,7 +177,7 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
                 Act::Send(request) => {
                     assert!(
                         time >= left_alone_until,
-                        "{request:?} in the server's pause"
+                        "{request:?} was sent during the server's retry delay"
                     );
                     let lost = Err(StoreError::Unknown("lost".to_owned()));
                     let fate = if rng.u32(..10) < faults {
@@ -241,10 +241,11 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
             Event::Time
         };
     }
-    panic!("it has no end: {life:?}");
+    panic!("the state machine did not finish: {life:?}");
 }
 
-/// Whether a claim of ours is left that no task follows. If a late create makes a claim after the end, the watch shows it.
+/// Returns whether a claim was leaked. A create that is applied after the task finishes does not
+/// count, because the watch reports it.
 fn is_left_behind(run: &Run) -> bool {
     let claim = run.server.claim.as_ref();
     let left = claim.filter(|it| it.spec.session == SESSION && !it.spec.release);
@@ -270,7 +271,7 @@ fn no_claim_is_left_behind_when_requests_fail() {
     assert!(held > 500, "only {held} were ever held");
 }
 
-/// A former holder may use the claim for one lease after it was taken over.
+/// The previous holder may use the claim for one lease after the takeover.
 #[test]
 fn a_claim_taken_over_is_not_used_until_the_former_lease_has_ended() {
     let mut held = 0;
@@ -309,7 +310,8 @@ fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
     );
 }
 
-/// One of two copies of a process that hold one claim, in a machine that was copied. No watch tells them anything.
+/// One of two clones of a process in a cloned machine. Both hold the same claim, and neither
+/// receives watch events.
 struct Copied {
     life: Life,
     lease: Option<ClaimLease>,
@@ -331,7 +333,7 @@ impl Copied {
         }
     }
 
-    /// Handles the answer to its last request, or the time.
+    /// Delivers the response to the last request, or else a timer event.
     fn step(&mut self, server: &mut Server, at: &Moment) {
         let event = self.answer.take().map_or(Event::Time, Event::Answer);
         self.handle(event, server, at);
@@ -365,7 +367,7 @@ fn of_two_copies_one_learns_within_a_lease_that_it_has_lost_and_cannot_release_t
         let mut time = start;
         while time < start + LEASE {
             time += Duration::from_millis(rng.u64(1..500));
-            // Often both have the same dice, as copies may.
+            // Clones may share their RNG state, so often give both the same value.
             let dice = [rng.f64(), rng.f64()];
             let same = rng.bool();
             for (number, copy) in copies.iter_mut().enumerate() {

@@ -1,4 +1,4 @@
-//! Events and actions of the state machine [`Life`](super::life::Life), as plain data.
+//! The inputs and outputs of [`ClaimLifecycle`](super::lifecycle::ClaimLifecycle), as plain data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,129 +7,131 @@ use crate::data::{AcquireError, Loss, Stamp};
 use crate::hold::Intent;
 use crate::store::{ClaimAt, ClaimVersion, StoreError, Swap};
 
-/// An event for the state machine.
+/// An input to the state machine.
 #[derive(Clone, Debug)]
 pub(super) enum Event {
     /// Time has passed.
     Time,
     /// The result of the last request.
     Answer(Result<Answer, StoreError>),
-    /// The watch shows this version of a claim with our name.
+    /// The watch delivered this version of a claim with our name.
     Seen(Arc<ClaimVersion>),
     /// The watch may have missed a change.
     Missed,
-    /// The caller waits no longer.
+    /// The caller stopped waiting.
     GaveUp,
-    /// The guard has ended. The intent says what to do with the claim.
+    /// The guard is gone. The intent determines what happens to the claim.
     Ended(Intent),
 }
 
-/// An action that the task carries out.
+/// An action for the claim task to execute.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Act {
-    /// Send this request. A request that is under way is dropped.
+    /// Send this request, dropping any request in flight.
     Send(Call),
-    /// The client has this claim now. It may still wait for its grant.
+    /// The client now owns this claim, which may still be pending.
     Claimed(Arc<ClaimVersion>),
-    /// Tell the caller that the claim is granted.
+    /// Notify the caller that the claim is granted.
     HandOver(Arc<ClaimVersion>),
-    /// The caller gets an error.
+    /// Return this error to the caller.
     Fail(AcquireError),
-    /// The controller reports that the timeout of the request is over.
+    /// The controller reported that the request timed out.
     TimedOut,
-    /// Limits that the request names do not exist.
+    /// Some of the requested limits do not exist.
     LimitsMissing,
-    /// The controller asks for slots back: the client returns them after their current uses.
+    /// The controller recalled slots, which the client releases after their current uses.
     Recalled,
     /// The claim is lost.
     Lost(Loss),
-    /// The last action: the task ends.
+    /// Finish the task. Always the last action.
     End(End),
 }
 
-/// How the task of a claim has ended.
+/// The outcome of a claim task.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum End {
     /// The acquisition got no claim.
     Nothing {
         error: Option<AcquireError>,
-        /// A create without an answer may still make a claim of this name.
+        /// Whether a create with an unknown outcome may still be applied.
         open: bool,
-        /// UID of a claim that we may have taken over. Its former holder may still believe that it holds the claim.
+        /// UID of a claim that we may have taken over. The previous holder may still consider its
+        /// lease valid.
         swapped: Option<String>,
     },
-    /// The claim is over.
+    /// The claim is finished and needs no release.
     Over,
-    /// The claim ends with its lease, or another process resumes it.
+    /// The claim is left to expire, or to be resumed by another process.
     Left,
-    /// A later acquisition of this client has taken the claim over.
+    /// A later acquisition by this client took over the claim.
     Yielded,
-    /// The claim is released. An error says why that is not known.
+    /// A release was sent. The error explains why it was not confirmed.
     Released(Result<(), String>),
 }
 
-/// A request. At most one is under way at a time. All except `TakeName` go to the server.
+/// A request made by the state machine. At most one is in flight, and all but `LockName` go to the
+/// server.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Call {
-    /// Asks for the name under which the server knows us.
+    /// Queries the authenticated user name.
     User,
-    /// Creates a limit of this key from the request's template.
+    /// Creates the limit with this key from the request's template.
     Limit(String),
-    /// Creates the claim, for this user.
+    /// Creates the claim for this user.
     Create(String),
-    /// Reads the claim of our name.
+    /// Reads the claim by name.
     Read,
-    /// Takes over a claim: replaces its session by ours.
+    /// Takes over a claim by replacing its session with ours.
     TakeOver(Swap),
-    /// Releases a claim, if its last renewal has this number.
+    /// Releases a claim if its last renewal has this sequence number.
     Release(ClaimAt, i64),
-    /// Deletes the claim of our name, if it has this UID.
+    /// Deletes the claim if it has this UID.
     Delete(String),
     /// Renews a claim.
     Renew(ClaimAt, Renewal),
-    /// Reads the claim instead of renewing it, because the claim lives as long as its pod.
+    /// Reads a pod-bound claim in place of a renewal.
     Confirm(Renewal),
-    /// Locks the claim's name among the processes of this pod.
+    /// Locks the claim name against other processes in this pod.
     TakeName,
 }
 
-/// One try of a renewal.
+/// One renewal attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Renewal {
     pub(super) seq: i64,
-    /// The number of the renewal before, as the claim has shown it.
+    /// The last sequence number observed on the claim.
     pub(super) after: i64,
-    /// Timeout of this try.
+    /// Timeout for this attempt.
     pub(super) within: Duration,
-    /// How many acquisitions need the claim at the same time, if fewer than were granted.
+    /// The number of copies still needed, if fewer than were granted.
     pub(super) copies: Option<i32>,
 }
 
-/// The answer to a request.
+/// The response to a [`StoreCall`].
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Answer {
-    /// It is done.
+    /// The request succeeded and returned nothing.
     Done,
-    /// The server knows us under this name.
+    /// The authenticated user name.
     User(String),
-    /// The claim, as it was written.
+    /// The claim after the write.
     Written(Arc<ClaimVersion>),
-    /// The claim, as it was read.
+    /// The claim that was read.
     Found {
         claim: Arc<ClaimVersion>,
-        /// The claim has ended, or this client must not touch it.
+        /// Whether the claim is finished, or this client must not modify it.
         settled: bool,
     },
-    /// There is no claim of that name.
+    /// No claim has that name.
     Missing,
 }
 
-/// The time of an event, and what else the state machine needs to decide.
+/// The time of an event, and the other environmental inputs of the state machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) now: Stamp,
-    /// A random number from 0 to 1, for the spread of pauses.
+    /// A random number from 0 to 1, used for jitter.
     pub(super) roll: f64,
-    /// The watch of claims works.
+    /// Whether the claim watch is healthy.
     pub(super) watched: bool,
 }

@@ -1,23 +1,24 @@
-//! One claim, from the first request to its end: a task on the client's thread that drives a state machine.
+//! Claim tasks. Each claim is managed by a task on the I/O thread that drives a sans-I/O state
+//! machine.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `life` | the state machine: from a state and an event to the next actions |
-//! | `claiming`, `holding`, `releasing` | the logic of its states |
-//! | `messages` | its events, actions and requests, as plain data |
-//! | `task` | the task, which carries out the actions and decides nothing |
-//! | `requests` | sends the requests, as calls of the store |
-//! | `caller` | the caller: how long it waits, and how it gets its answer |
-//! | `diagnosis` | reads why the caller is still waiting |
-//! | `begin`, `at_once` | what an acquisition begins with; with a store in the same process, most need no task |
-//! | `slots` | the guard that the caller gets |
-//! | `news` | passes what the one watch of a client reports to the task of each claim |
+//! | `lifecycle` | the state machine |
+//! | `claiming`, `holding`, `releasing` | per-state logic |
+//! | `events` | the state machine's events, actions and requests |
+//! | `task` | executes the actions, and makes no decisions |
+//! | `store_calls` | maps requests to store calls |
+//! | `caller` | the caller's timeout, cancellation and reply channel |
+//! | `diagnosis` | explains why the caller is still waiting |
+//! | `begin`, `in_process` | start an acquisition; with an in-process store, most need no task |
+//! | `slots` | the guard returned to the caller |
+//! | `watch_dispatch` | routes events from the client's single watch to claim tasks |
 //! | `orphans` | releases claims that this client created and no longer wants |
-//! | `left_behind` | releases claims that a former process of this container held |
-//! | `ended` | releases what ended processes of this machine kept |
+//! | `reap_after_restart` | releases claims left by a previous process in this container |
+//! | `reap_dead_process` | releases idle claims left by dead processes on this host |
 //!
-//! This file has the three ways in which the task of a claim begins: `acquire`, `go_on` and `resume`. Tested by
-//! `tests/embedded.rs` and `tests/it/sdk`.
+//! This file has the three entry points of a claim task: `acquire`, `wait_in_process` and `resume`.
+//! Tested by `tests/embedded.rs` and `tests/it/sdk`.
 
 mod at_once;
 mod begin;
@@ -52,14 +53,14 @@ use life::Life;
 pub use slots::Slots;
 use task::{Task, moment};
 
-/// Pause between two checks whether the command of a former `sluice run` has ended.
+/// Poll interval while waiting for the command of a previous `sluice run` to exit.
 const GUARDED_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of claims of one client.
 const CLAIMS_MAX: usize = 10_000;
 /// Timeout for resuming a detached claim.
 const RESUME_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Runs an acquisition to its end.
+/// Runs an acquisition to completion.
 async fn acquire(counted: Counted, hold: Arc<Hold>, request: AcquireRequest, reply: Reply) {
     let engine = Arc::clone(counted.engine());
     let mut caller = Caller::new(&engine, &hold, request, reply);
@@ -84,7 +85,8 @@ fn enqueue(engine: &Engine, plan: &Plan) -> Option<Permit> {
     (!is_exempt).then(|| admission.enqueue(plan, store.namespace(), engine.clock()))
 }
 
-/// Checks that the client may have another claim. In a pod, also takes a claim name that no other process has.
+/// Checks that the client is below its claim limit. For a pod-bound claim, also locks a name that
+/// no other process is using.
 fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<NameLock>, String> {
     if engine.claim_count() >= CLAIMS_MAX {
         return Err(format!("this client already has {CLAIMS_MAX} claims"));
@@ -100,7 +102,7 @@ fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<Name
     Ok(Some(name_lock))
 }
 
-/// Creates the claim of an admitted acquisition, and follows it to its end.
+/// Creates the claim for an admitted acquisition and runs its task to completion.
 async fn run_admitted(
     counted: Counted,
     hold: Arc<Hold>,
@@ -136,7 +138,7 @@ async fn run_admitted(
     task.with_permit(permit).run().await;
 }
 
-/// Continues an acquisition that a store in the same process did not grant immediately.
+/// Continues an acquisition that an in-process store did not grant immediately.
 async fn go_on(
     counted: Counted,
     hold: Arc<Hold>,
@@ -148,14 +150,15 @@ async fn go_on(
     let engine = Arc::clone(counted.engine());
     let mut caller = Caller::new(&engine, &hold, request, reply);
     let plan = Arc::clone(caller.plan());
-    // No other acquisition has this name, and the watch shows the claim only after `let_go`.
+    // The name is unique, and the watch reports the claim only once it is detached from its inline
+    // guard below.
     let (registration, _) = match counted.register(hold.name(), &hold, Some(&plan)).await {
         Ok(registered) => registered,
         Err(detail) => return conflict(&mut caller, &hold, detail),
     };
     let store = engine.store().direct();
     let Some(claim) = store.and_then(|store| store.let_go(&id)) else {
-        let gone = format!("{}: its claim was deleted while it waited", plan.shown);
+        let gone = format!("{}: the claim was deleted while waiting", plan.shown);
         caller.fail(AcquireError::Unavailable(gone));
         return hold.end(Ok(()));
     };
@@ -186,7 +189,7 @@ pub(crate) async fn resume(
         })
     };
     let mut caller = Caller::new(&engine, &hold, request, reply);
-    // No plan: a resumed claim has no request that could differ from an earlier one.
+    // Pass no plan: a resumed claim has no request to compare with an earlier one.
     let ready = counted.register(hold.name(), &hold, None);
     let Some((registration, _)) = registered(&mut caller, &hold, ready).await else {
         return;
@@ -198,7 +201,8 @@ pub(crate) async fn resume(
     task.run().await;
 }
 
-/// Waits for the name of a claim. `None` if the caller gives up first, or if a different request has the name.
+/// Waits until the claim name is registered. Returns `None` if the caller gives up first or a
+/// different request owns the name.
 async fn registered<T>(
     caller: &mut Caller,
     hold: &Hold,

@@ -1,4 +1,5 @@
-//! Passes what the one watch of a client reports to the task of each claim. A task sees only the newest report.
+//! Routes events from the client's single claim watch to claim tasks. Updates are coalesced, so a
+//! task receives only the latest.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +11,7 @@ use super::orphans;
 use crate::engine::{ClaimNews, Engine};
 use crate::store::{ClaimVersion, Watched};
 
-/// Starts the watch of this client's claims, if there is none yet. It ends with the engine.
+/// Starts the claim watch unless it is already running. It stops when the engine is dropped.
 pub(super) fn listen(engine: &Arc<Engine>) {
     if engine.watches.swap(true, Ordering::Relaxed) {
         return;
@@ -18,7 +19,7 @@ pub(super) fn listen(engine: &Arc<Engine>) {
     let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
     let (session, mut closed) = (engine.session().to_owned(), engine.closing());
     engine.spawn(async move {
-        // Stops when the engine is dropped, because the thread may live longer.
+        // The thread may outlive the engine, so stop explicitly.
         let is_gone = async { while closed.changed().await.is_ok() {} };
         let mut stream = store.watch(&session);
         let hears = async {
@@ -48,7 +49,8 @@ fn hear(engine: &Arc<Engine>, watched: Watched) {
         }
         Watched::Caught => {
             for news in engine.followers() {
-                // Only a task without any report is asked to read its claim. The others have a version from the watch.
+                // Only tasks that have received nothing need a read; the others have a version from
+                // the watch.
                 news.send_if_modified(|news| {
                     let nothing = news.is_none();
                     if nothing {
@@ -59,7 +61,7 @@ fn hear(engine: &Arc<Engine>, watched: Watched) {
             }
         }
         Watched::Broken(why) => {
-            debug!(target: "sluice::client", why, "the watch of claims is broken")
+            debug!(target: "sluice::client", why, "claim watch failed")
         }
     }
 }
@@ -84,7 +86,7 @@ fn version_seen(engine: &Arc<Engine>, version: ClaimVersion) {
         && !version.is_ending()
         && engine.is_stray(&version.name, &version.uid)
     {
-        debug!(target: "sluice::client", claim = version.name, "a claim of ours that is not wanted any more");
+        debug!(target: "sluice::client", claim = version.name, "found an orphaned claim");
         orphans::look_for(engine, &version.name);
     }
 }

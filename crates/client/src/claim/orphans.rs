@@ -1,6 +1,8 @@
-//! Finds and releases claims that this client created and no longer wants: the answer to the create was lost, or the watch
-//! shows a claim that no task follows. Even if this fails, such a claim ends with its lease, unless it lives as long as its
-//! pod.
+//! Finds and releases orphaned claims: those that this client created but no longer wants.
+//!
+//! A claim is orphaned if the response to its create was lost and no task manages it, which the
+//! watch may reveal later. Cleanup is best effort; an orphan that is missed expires with its lease,
+//! unless it is pod-bound.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,28 +14,28 @@ use crate::data::Backoff;
 use crate::engine::Engine;
 use crate::store::StoreError;
 
-/// How long to look for a claim after a create without an answer.
+/// How long to search for a claim after a create with an unknown outcome.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
-/// First pause between two looks.
+/// Initial backoff between checks.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-/// Longest pause between two looks.
+/// Maximum backoff between checks.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The result of one look.
+/// The result of one check.
 enum Look {
     Settled,
     Absent,
     Again(StoreError),
 }
 
-/// Looks for this client's claim of this name, and releases it.
+/// Spawns a task that finds and releases this client's claim with this name.
 pub(crate) fn look_for(engine: &Arc<Engine>, name: &str) {
     if !engine.add_orphan(name) {
         return;
     }
     let (task, name) = (Arc::clone(engine), name.to_owned());
     engine.spawn(async move {
-        // `Listed` takes the name off the list even if this task panics, or is cancelled with its runtime.
+        // The guard unregisters the name even if this task panics or its runtime shuts down.
         let listed = Listed { engine: task, name };
         search(&listed.engine, &listed.name).await;
     });
@@ -59,7 +61,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
             Look::Settled => return,
             Look::Absent if over => return,
             Look::Again(why) if over => {
-                warn!(target: "sluice::client", claim = name, %why, "not released: its lease will run out");
+                warn!(target: "sluice::client", claim = name, %why, "failed to release an orphaned claim; its lease will expire");
                 return;
             }
             Look::Absent => Duration::ZERO,
@@ -71,7 +73,7 @@ async fn search(engine: &Arc<Engine>, name: &str) {
 
 async fn look(engine: &Arc<Engine>, name: &str) -> Look {
     if engine.follower(name).is_some() {
-        // A later acquisition with the same id has the claim.
+        // A later acquisition with the same ID owns the claim.
         return Look::Settled;
     }
     let found = match engine.store().get(name).await {
@@ -85,7 +87,7 @@ async fn look(engine: &Arc<Engine>, name: &str) -> Look {
     }
     match engine.store().release(&found.at()).await {
         Ok(_) | Err(StoreError::NotFound(_)) => {
-            debug!(target: "sluice::client", claim = name, "released a claim that is not wanted any more");
+            debug!(target: "sluice::client", claim = name, "released an orphaned claim");
             engine.note_done(&found.uid);
             Look::Settled
         }

@@ -1,5 +1,5 @@
-//! How a claim is released: the release is sent again until the server has confirmed it, or the lease has run out. A part
-//! of [`Life`](super::life::Life), without I/O.
+//! The `Releasing` state of [`ClaimLifecycle`](super::lifecycle::ClaimLifecycle): retries the
+//! release until the server confirms it or the lease expires. No I/O.
 
 use std::time::Duration;
 
@@ -9,32 +9,35 @@ use crate::hold::Numbers;
 use crate::store::{ClaimAt, StoreError};
 use sluice_core::bounds::EXPIRY_MARGIN;
 
-/// Least time for which a release is retried.
+/// Minimum time for which a release is retried.
 const BUDGET_MIN: Duration = Duration::from_secs(60);
-/// The same for a claim that lives as long as its pod, because it does not expire.
+/// Like [`BUDGET_MIN`], for a pod-bound claim, which never expires.
 const BUDGET_POD_MIN: Duration = Duration::from_secs(3_600);
-/// First pause before a release is sent again.
+/// Initial retry backoff.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-/// Longest such pause.
+/// Maximum retry backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// Releases a claim.
+/// A release in progress.
 #[derive(Debug)]
 pub(super) struct Releasing {
     at: ClaimAt,
-    /// Tell whether the claim is still ours, or a copy of this process has renewed it.
+    /// Used to detect that a clone of this process has renewed the claim, which is then no longer
+    /// ours.
     numbers: Numbers,
     /// Start of the release, and how long it is retried.
     budget: (Stamp, Duration),
-    /// Start and length of the pause before the next request.
+    /// Start and length of the delay before the next request.
     pause: (Stamp, Duration),
     backoff: Backoff,
-    /// Why the server refused the release. The claim is read next, to see whether it has ended.
+    /// Why the server rejected the release. The claim is read next, to check whether it is already
+    /// finished.
     refused: Option<String>,
 }
 
 impl Releasing {
-    /// Retries until the release is confirmed, or the lease has run out. `pod`: the claim lives as long as its pod.
+    /// Retries until the release is confirmed or the lease expires. `pod` means that the claim is
+    /// pod-bound.
     pub(super) fn until_known(
         at: ClaimAt,
         numbers: Numbers,
@@ -63,13 +66,13 @@ impl Releasing {
         }
     }
 
-    /// How long until the next request is to be sent.
+    /// Returns the time until the next request is due.
     pub(super) fn due_in(&self, now: Stamp) -> Duration {
         let (since, pause) = self.pause;
         pause.saturating_sub(now.at_most_since(since))
     }
 
-    /// The next request.
+    /// Returns the next request.
     pub(super) fn request(&self) -> Call {
         match self.refused {
             None => Call::Release(self.at.clone(), self.numbers.shown()),
@@ -77,7 +80,8 @@ impl Releasing {
         }
     }
 
-    /// Handles an answer. `None`: the release goes on. An error says why it is not known whether the claim is released.
+    /// Handles a response. Returns `None` while the release is still in progress, and the last
+    /// error if it could not be confirmed.
     pub(super) fn answered(
         &mut self,
         answer: Result<Answer, StoreError>,

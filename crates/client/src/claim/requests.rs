@@ -1,4 +1,4 @@
-//! Sends the requests of the state machine, as calls of the store.
+//! Executes the state machine's requests against the store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,11 @@ use crate::engine::Engine;
 use crate::store::{NewClaim, StoreError};
 use sluice_api::claim::SlotClaimSpec;
 
-/// Time limit for the first request of an acquisition that tries once, so that a silent server does not block the caller.
+/// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
+/// block the caller.
 const TRY_ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Sends a request for the claim of this name, and waits for the answer, at most for the timeout of the request.
+/// Sends a request for the named claim and waits for the response, up to the request's timeout.
 pub(super) async fn send(
     engine: &Engine,
     name: &str,
@@ -24,7 +25,7 @@ pub(super) async fn send(
         Call::User if plan.timeout == Some(Duration::ZERO) => TRY_ANSWERED_WITHIN,
         _ => engine.store().request_timeout(),
     };
-    let late = |_| Err(StoreError::Unknown(format!("none within {most:?}")));
+    let late = |_| Err(StoreError::Unknown(format!("timed out after {most:?}")));
     let asked = tokio::time::timeout(most, ask(engine, name, plan, request));
     asked.await.unwrap_or_else(late)
 }
@@ -75,7 +76,7 @@ async fn ask(
             let renewed = store.renew_after(&at, renewal.after, renewal.seq, renewal.copies);
             renewed.await.map(written)
         }
-        // The task handles this: no server is asked.
+        // Handled by the task without contacting the server.
         Call::TakeName => Ok(Answer::Done),
     }
 }

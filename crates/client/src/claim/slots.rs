@@ -1,4 +1,4 @@
-//! The guard of acquired slots, and the reference to detached ones.
+//! The RAII guard for acquired slots.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +8,16 @@ use crate::data::{Belief, ClaimRef, Loss, ReleaseError, Token, Wanted};
 use crate::engine::Engine;
 use crate::hold::{Hold, Intent};
 
-/// Slots and locks that are held until this guard is released or dropped, or until they are lost.
+/// An RAII guard for acquired slots and locks.
 ///
-/// Dropping the guard never blocks: the SDK's own thread releases the slots. [`Slots::release`] waits until the release
-/// is acknowledged.
+/// The slots are held until the guard is released or dropped, or until they are lost, for example
+/// because the lease could not be renewed. Use [`check`](Slots::check) or [`lost`](Slots::lost) to
+/// detect a loss.
+///
+/// Dropping the guard never blocks: the client's I/O thread releases the slots in the background.
+/// Call [`release`](Slots::release) to wait for the acknowledgement.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -20,14 +26,14 @@ use crate::hold::{Hold, Intent};
 /// let slots = client.concurrency("matlab").acquire().await?;
 /// println!("kubectl get sclaim {}", slots.claim().unwrap_or_default());
 /// for step in ["read", "write"] {
-///     slots.check()?;     // reads a clock, sends nothing
+///     slots.check()?;     // only reads the clock
 ///     println!("{step}");
 /// }
 /// slots.release().await?;
 /// # Ok(())
 /// # }
 /// ```
-#[must_use = "the slots are released when this is dropped"]
+#[must_use = "the slots are released as soon as this guard is dropped"]
 pub struct Slots {
     held: Option<Guarded>,
 }
@@ -35,17 +41,17 @@ pub struct Slots {
 struct Guarded {
     hold: Arc<Hold>,
     engine: Arc<Engine>,
-    /// Other acquisitions may use the same claim.
+    /// Whether other acquisitions may use the same claim.
     may_share: bool,
 }
 
 impl Slots {
-    /// The guard of a request that asks for nothing.
+    /// Creates the guard for an empty request.
     pub(crate) fn nothing() -> Self {
         Self { held: None }
     }
 
-    /// The guard of an acquisition, which may not have been granted yet.
+    /// Creates the guard for an acquisition, which may not have been granted yet.
     pub(crate) fn of(hold: Arc<Hold>, engine: Arc<Engine>) -> Self {
         Self {
             held: Some(Guarded {
@@ -56,7 +62,7 @@ impl Slots {
         }
     }
 
-    /// Notes that other acquisitions may use the same claim.
+    /// Marks the claim as possibly shared with other acquisitions.
     pub(crate) fn shared(mut self) -> Self {
         if let Some(held) = &mut self.held {
             held.may_share = true;
@@ -64,36 +70,40 @@ impl Slots {
         self
     }
 
-    /// The fencing tokens, one for each limit and lock.
+    /// Returns the fencing tokens, one for each limit and lock.
     pub fn tokens(&self) -> Vec<Token> {
         let held = self.held.as_ref();
         held.map(|held| held.hold.tokens()).unwrap_or_default()
     }
 
-    /// The fencing token of a limit or lock, by its key.
+    /// Returns the fencing token for the limit or lock with this key.
     pub fn token(&self, key: &str) -> Option<i64> {
         let found = self.tokens().into_iter().find(|token| token.key == key);
         found.map(|token| token.token)
     }
 
-    /// Limits and locks that were asked for and do not exist. Always empty, unless the request was made with
-    /// [`ClaimIfMissing::Ignore`](sluice_api::claim::ClaimIfMissing::Ignore). [`Slots::tokens`] has what was granted.
+    /// Returns the requested limits and locks that do not exist.
+    ///
+    /// This is empty unless the request used
+    /// [`ClaimIfMissing::Ignore`](sluice_api::claim::ClaimIfMissing::Ignore). [`Slots::tokens`]
+    /// lists the ones that were granted.
     pub fn missing(&self) -> Vec<Wanted> {
         let held = self.held.as_ref();
         held.map(|held| held.hold.missing()).unwrap_or_default()
     }
 
-    /// Name of the claim, for `kubectl get sclaim`; `None` if the request asked for nothing.
+    /// Returns the name of the claim, as listed by `kubectl get sclaim`, or `None` if the request
+    /// was empty.
     pub fn claim(&self) -> Option<String> {
         self.held.as_ref().map(|held| held.hold.name().to_owned())
     }
 
-    /// UID of the claim.
+    /// Returns the UID of the claim, or `None` if the request was empty.
     pub fn uid(&self) -> Option<String> {
         self.held.as_ref().map(|held| held.hold.uid())
     }
 
-    /// What the holder may assume about its slots at this moment.
+    /// Returns the current state of the lease.
     pub fn state(&self) -> Belief {
         match &self.held {
             None => Belief::Held,
@@ -101,15 +111,24 @@ impl Slots {
         }
     }
 
-    /// How long the slots are held from now on if no further renewal is acknowledged, and how long their lease is. For
-    /// callers that have to stop something else in time. `None` if the request asked for nothing.
+    /// Returns the time left on the lease if no further renewal succeeds, and the full lease
+    /// duration.
+    ///
+    /// Use this to stop external work before the slots are lost. Returns `None` if there is no
+    /// lease, as for an empty request.
     pub fn lease(&self) -> Option<(Duration, Duration)> {
         let hold = self.hold()?;
         hold.lease(|lease, now| (lease.changes_in(now), lease.duration()))
     }
 
-    /// Fails if the slots are lost. Call it right before every step that must not be done without the slots. It reads
-    /// the clock, and sends nothing.
+    /// Checks that the slots are still held.
+    ///
+    /// Call this immediately before each step that must not run without the slots. It only reads
+    /// the clock and sends no request.
+    ///
+    /// # Errors
+    ///
+    /// Returns the cause if the slots have been lost.
     pub fn check(&self) -> Result<(), Loss> {
         match (&self.held, self.state()) {
             (Some(held), Belief::Lost) => Err(held.hold.loss().unwrap_or(Loss::Closed)),
@@ -117,7 +136,12 @@ impl Slots {
         }
     }
 
-    /// Waits until the slots are lost, and says how. The future may outlive the guard; then it never completes.
+    /// Returns a future that completes with the cause when the slots are lost.
+    ///
+    /// The future does not borrow the guard. If the guard is released first, the future never
+    /// completes.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -141,7 +165,16 @@ impl Slots {
         }
     }
 
-    /// Releases the slots, and waits until the release is acknowledged. Dropping the future releases them all the same.
+    /// Releases the slots and waits for the acknowledgement.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ReleaseError::Lost`] if the slots had already been lost, and
+    /// [`ReleaseError::Unavailable`] if the release was not acknowledged in time.
+    ///
+    /// # Cancel safety
+    ///
+    /// The slots are released even if the future is dropped.
     pub async fn release(self) -> Result<(), ReleaseError> {
         let Some(held) = &self.held else {
             return Ok(());
@@ -158,20 +191,25 @@ impl Slots {
         hold.ended().await
     }
 
-    /// Ends the guard without releasing anything. The claim stays granted until its lease expires, or until another
-    /// process resumes it.
+    /// Consumes the guard without releasing the slots, and returns a reference to the claim.
+    ///
+    /// The claim is no longer renewed. It stays granted until its lease expires, unless a process
+    /// takes it over with [`Client::resume`](crate::Client::resume).
     ///
     /// # Errors
     ///
-    /// Returns the guard if other acquisitions of the program may use the same claim. To avoid that, make the request
-    /// with [`Request::own_claim`](crate::Request::own_claim) or an id.
+    /// Returns the guard if the claim may be shared with other acquisitions by this client. To
+    /// prevent that, use [`Request::own_claim`](crate::Request::own_claim) or
+    /// [`Request::id`](crate::Request::id).
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
     /// let slots = client.concurrency("matlab").own_claim().acquire().await?;
-    /// let claim = slots.detach();     // held until its lease runs out, or another process resumes it
+    /// let claim = slots.detach();     // held until the lease expires or another process resumes it
     /// # Ok(())
     /// # }
     /// ```
@@ -189,7 +227,7 @@ impl Slots {
         })
     }
 
-    /// Notes that only this many acquisitions still need the claim.
+    /// Reduces the claim to this many copies.
     pub(crate) fn keep(&self, copies: u32) {
         if let Some(held) = &self.held {
             held.hold.lease(|lease, _| lease.keep(copies));
@@ -197,7 +235,7 @@ impl Slots {
         }
     }
 
-    /// The state that this guard shares with the client's thread.
+    /// Returns the state that this guard shares with the I/O thread.
     pub(crate) fn hold(&self) -> Option<&Arc<Hold>> {
         self.held.as_ref().map(|held| &held.hold)
     }

@@ -1,4 +1,4 @@
-//! The task of one claim: it carries out the actions of the state machine, and decides nothing. Tested with the whole SDK.
+//! The driver for one claim's state machine: executes its actions and feeds it events.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
@@ -17,17 +17,20 @@ use crate::engine::{ClaimNews, Counted, Engine, NameLock, Permit, Registration};
 use crate::hold::{EventKind, Grant, Hold, Intent};
 use crate::store::{ClaimVersion, StoreError};
 
-/// A request that is under way.
+/// A request in flight.
 type UnderWay = BoxFuture<'static, Result<Answer, StoreError>>;
 
-/// The task of one claim. Its fields are dropped in order: the claim's name is free before the task leaves the count.
+/// The task that manages one claim.
+///
+/// Field order matters: the claim name must be freed before the task leaves the engine's task
+/// count.
 pub(super) struct Task {
     life: Life,
     caller: Caller,
     hold: Arc<Hold>,
     engine: Arc<Engine>,
     news: watch::Receiver<Option<ClaimNews>>,
-    /// Locks the claim's name in its pod, until the claim is released or this task ends.
+    /// Locks the claim name in the pod until the claim is released or this task finishes.
     name_lock: Option<NameLock>,
     registration: Option<Registration>,
     /// Held for as long as the claim is pending, unless it is exempt from admission control.
@@ -35,7 +38,7 @@ pub(super) struct Task {
     _counted: Counted,
 }
 
-/// The present time and the state of the watch, for the state machine.
+/// Returns the current time and watch health, as input for the state machine.
 pub(super) fn moment(engine: &Engine) -> Moment {
     Moment {
         now: engine.now(),
@@ -71,7 +74,7 @@ impl Task {
         Self { permit, ..self }
     }
 
-    /// Follows the claim to its end.
+    /// Runs the task to completion.
     pub(super) async fn run(mut self) {
         loop {
             let (end, was_preempted) = self.follow().await;
@@ -102,7 +105,8 @@ impl Task {
         self.caller.wait_for(permit.admitted()).await
     }
 
-    /// Drives the state machine until it ends. Also returns whether the claim was withdrawn because of a preemption.
+    /// Drives the state machine to completion. Also returns whether the claim was withdrawn because
+    /// of a preemption.
     async fn follow(&mut self) -> (End, bool) {
         let mut was_preempted = false;
         let mut under_way: Option<UnderWay> = None;
@@ -163,12 +167,12 @@ impl Task {
             }
             Act::Recalled => self.caller.recalled(),
             Act::Lost(loss) => self.lost(loss),
-            // Handled by the loop in `run`.
+            // Handled by the loop in `drive`.
             Act::Send(_) | Act::End(_) => {}
         }
     }
 
-    /// Tells the caller that the claim is granted.
+    /// Notifies the caller that the claim is granted.
     fn hand_over(&mut self, claim: &ClaimVersion) {
         self.permit = None;
         warn_if_lease_is_lowered(claim);
@@ -187,7 +191,7 @@ impl Task {
         };
         self.hold.grant(|it| *it = grant);
         let takes = takes(claim);
-        // A claim that is kept for reuse has an event for each use instead.
+        // A pooled claim emits an event for each use instead.
         if !self.hold.is_kept() {
             // The claim is in use from now on.
             self.engine.record.remove(&claim.uid);
@@ -197,7 +201,7 @@ impl Task {
             self.hold.set_acquired_event(if takes { 0 } else { event });
         }
         if !self.caller.succeed() || takes {
-            // The caller has gone, or has nothing to hold.
+            // The caller is gone, or has nothing to hold.
             self.hold.intend(Intent::Release);
         }
     }
@@ -207,7 +211,7 @@ impl Task {
         let follows = self.hold.acquired_event();
         if follows == 0 {
             let why = format!(
-                "{}: lost before it was held: {loss}",
+                "{}: the claim was lost before the slots were acquired: {loss}",
                 self.caller.plan().shown
             );
             self.caller.fail(AcquireError::Unavailable(why));
@@ -218,7 +222,7 @@ impl Task {
         self.hold.end(Err(ReleaseError::Lost { claim, loss }));
     }
 
-    /// Ends the task. It sends no more requests.
+    /// Finishes the task. No further requests are sent.
     fn end(mut self, end: End) {
         let claim = self.hold.name().to_owned();
         let (uid, held) = (self.hold.uid(), self.hold.held_for());
@@ -229,7 +233,8 @@ impl Task {
                 open,
                 swapped,
             } => {
-                // Frees the name for a later acquisition. Until there is one, `orphans` looks for the claim.
+                // Free the name for a later acquisition. Until one starts, `orphans` searches for
+                // the claim.
                 if open {
                     self.engine.note_no_answer(&claim);
                 }
@@ -251,7 +256,7 @@ impl Task {
                 Ok(())
             }
             End::Left => {
-                debug!(target: "sluice::client", claim, "left to its lease");
+                debug!(target: "sluice::client", claim, "leaving the claim to expire");
                 self.engine.record.remove(&uid);
                 self.engine.leave_alone(&uid);
                 Ok(())
@@ -269,10 +274,10 @@ impl Task {
                     self.emit(EventKind::Released { held, follows });
                 }
                 self.engine.note_done(&uid);
-                // The next acquisition that asks for the same may need this name.
+                // The next identical request may need this name.
                 self.name_lock = None;
                 released.map_err(|detail| {
-                    warn!(target: "sluice::client", claim, detail, "a release was not acknowledged");
+                    warn!(target: "sluice::client", claim, detail, "release was not acknowledged");
                     ReleaseError::Unavailable { claim, detail }
                 })
             }
@@ -288,7 +293,7 @@ impl Task {
         });
     }
 
-    /// Reports an event, and returns its number.
+    /// Emits an event and returns its ID.
     fn emit(&self, kind: EventKind) -> u64 {
         let (name, uid) = (self.hold.name(), self.hold.uid());
         let shown = &self.caller.plan().shown;
@@ -302,7 +307,7 @@ impl Task {
             let taken = match self.name_lock {
                 Some(_) => Ok(Answer::Done),
                 None => Err(StoreError::Unknown(
-                    "another process of this pod has it".to_owned(),
+                    "the claim name is locked by another process in this pod".to_owned(),
                 )),
             };
             return std::future::ready(taken).boxed();
@@ -325,15 +330,17 @@ fn warn_if_lease_is_lowered(claim: &ClaimVersion) {
         WARNED.call_once(|| {
             warn!(
                 target: "sluice::client", claim = claim.name,
-                "the lease is lowered from {requested} s to {granted} s, the maximum that its limit or lock allows \
+                "the lease was lowered from {requested} s to {granted} s, the maximum that its limit or lock allows \
                  (spec.leaseDurationSeconds)"
             );
         });
     }
 }
 
-/// The fencing tokens of the present holder. A claim that can be taken over has several, and each holder uses those of the renewal
-/// with which it began. So they are higher than the tokens of the holder before it.
+/// Returns the current holder's fencing tokens.
+///
+/// A claim that can be taken over is granted a range of tokens. Each holder picks from it by the
+/// renewal sequence number at which it started, so its tokens are higher than its predecessor's.
 fn tokens(claim: &ClaimVersion) -> Vec<Token> {
     let later = match claim.status.uses {
         Some(uses) if claim.spec.takeover => i64::from(uses)
@@ -348,7 +355,7 @@ fn tokens(claim: &ClaimVersion) -> Vec<Token> {
     tokens
 }
 
-/// Waits for the answer to the request under way. Does not return if there is none.
+/// Waits for the response to the request in flight. Never completes if there is none.
 async fn answered(under_way: &mut Option<UnderWay>) -> Result<Answer, StoreError> {
     let answer = match under_way {
         Some(under_way) => under_way.await,
@@ -358,7 +365,7 @@ async fn answered(under_way: &mut Option<UnderWay>) -> Result<Answer, StoreError
     answer
 }
 
-/// Waits until the permit is preempted. Does not return if there is none.
+/// Waits until the permit is preempted. Never completes if there is none.
 async fn preempted(permit: Option<&Permit>) {
     match permit {
         Some(permit) => permit.preempted().await,
@@ -366,11 +373,11 @@ async fn preempted(permit: Option<&Permit>) {
     }
 }
 
-/// Waits for the next message of the watch.
+/// Waits for the next update from the watch.
 async fn next_news(news: &mut watch::Receiver<Option<ClaimNews>>) -> ClaimNews {
     loop {
         if news.changed().await.is_err() {
-            // This does not happen while the task runs: the registry keeps the sender.
+            // Unreachable while the task is running, because the registry owns the sender.
             std::future::pending::<()>().await;
         }
         if let Some(word) = news.borrow_and_update().clone() {

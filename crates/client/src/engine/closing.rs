@@ -1,5 +1,5 @@
-//! Closes a client: no new acquisition begins, and those under way have a limited time to end.
-//! Tested by `tests/sdk_bodies/ending.rs` and `tests/it/sdk/ending.rs`.
+//! Graceful shutdown: rejects new acquisitions and gives those in progress a limited time to
+//! finish. Tested by `tests/sdk_shared/ending.rs` and `tests/it/sdk/ending.rs`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,10 +11,12 @@ use super::{Engine, name_lock};
 use crate::data::{Belief, Loss};
 use crate::hold::{Hold, Intent};
 
-/// How long tasks may take to end that leave their claims as they are. They send no request.
+/// How long to wait for tasks that detach from their claims, which requires no request.
 const LEFT_WITHIN: Duration = Duration::from_millis(500);
 
-/// How a client ended.
+/// The result of closing a client, returned by [`Client::close`](crate::Client::close).
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -30,24 +32,27 @@ const LEFT_WITHIN: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainReport {
-    /// How many acquisitions ended while the client was closing: released, or given up while they waited.
+    /// The number of acquisitions that finished during shutdown, either released or cancelled while
+    /// waiting.
     pub ended: usize,
-    /// Claims whose guards still existed at the end. These slots are lost now, and their leases expire by themselves.
+    /// Names of the claims whose guards were still alive at the deadline. These slots are now lost,
+    /// and their leases are left to expire.
     pub held: Vec<String>,
-    /// Claims whose release was not acknowledged in time.
+    /// Names of the claims whose release was not acknowledged in time.
     pub unreleased: Vec<String>,
 }
 
 impl DrainReport {
-    /// Whether everything was released, so that no lease is left to expire.
+    /// Returns `true` if everything was released and no lease is left to expire.
     pub fn is_clean(&self) -> bool {
         self.held.is_empty() && self.unreleased.is_empty()
     }
 }
 
 impl Engine {
-    /// Closes the client, and waits until all acquisitions have ended, but no longer than `within`. `release_idle` is called
-    /// between the two: it releases the claims that no acquisition uses.
+    /// Closes the client and waits for all acquisitions to finish, for at most `within`.
+    /// `release_idle` is called after closing and before waiting, to release the claims that no
+    /// acquisition is using.
     pub(crate) async fn drain(
         self: &Arc<Self>,
         within: Duration,
@@ -58,7 +63,7 @@ impl Engine {
         drained.unwrap_or_default()
     }
 
-    /// The same, for a thread that may block.
+    /// Blocking version of [`Engine::drain`].
     pub(crate) fn drain_blocking(
         self: &Arc<Self>,
         within: Duration,
@@ -73,7 +78,7 @@ impl Engine {
         reported.recv_timeout(patience).unwrap_or_default()
     }
 
-    /// Releases everything that guards still hold, wherever the guards are.
+    /// Releases the slots of all live guards, which then report [`Loss::Closed`].
     pub(crate) fn give_back_all(&self) {
         let holds: Vec<Arc<Hold>> = self.inner().tasks.values().cloned().collect();
         let guards = holds.iter().filter(|hold| !hold.is_kept());
@@ -90,7 +95,7 @@ async fn drained(
 ) -> DrainReport {
     let deadline = Instant::now() + within;
     let mut changed = engine.changed.subscribe();
-    // A claim that is kept for reuse is not an acquisition itself.
+    // A pooled claim is not itself an acquisition.
     let count = |tasks: &HashMap<u64, Arc<Hold>>| {
         let acquisitions = tasks.values().filter(|hold| !hold.is_kept());
         acquisitions.count()
@@ -127,7 +132,7 @@ async fn drained(
     let mut leave = |task, hold: &Hold| left.push((task, hold.name().to_owned()));
     for (task, hold) in tasks {
         if hold.is_kept() && hold.is_in_use() {
-            // The claim ends with the guard that uses it.
+            // The claim's fate follows that of the guard using it.
             leave(task, &hold);
             continue;
         }
@@ -145,7 +150,8 @@ async fn drained(
             report.unreleased.push(hold.name().to_owned());
         }
     }
-    // These tasks send no more requests. Wait for them, so that their claim names are free when this returns.
+    // These tasks send no more requests. Wait for them so that their claim names are free on
+    // return.
     let ended = async {
         for (task, name) in &left {
             while engine.inner().tasks.contains_key(task) {

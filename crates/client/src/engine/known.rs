@@ -1,6 +1,7 @@
-//! What a client remembers: which task follows which claim, which claims have ended, and which limits there are.
+//! The engine's bookkeeping: which task manages each claim, which claims are finished, and which
+//! limits exist.
 //!
-//! The watch of claims and the search for stray claims ask here. Tested by `tests/it/sdk`.
+//! Queried by the claim watch and by orphan cleanup. Tested by `tests/it/sdk`.
 
 use std::sync::Arc;
 
@@ -11,27 +12,27 @@ use super::news::ClaimNews;
 use super::registry::Named;
 use crate::data::Wanted;
 
-/// Most limits that are remembered to exist, for `create_if_missing`.
+/// Maximum number of limits cached as existing, for `create_if_missing`.
 const KNOWN_LIMITS_MAX: usize = 4_096;
 
 impl Engine {
-    /// The channel to the task that follows the claim of this name, if there is one.
+    /// Returns the update channel of the task that manages the named claim, if any.
     pub(crate) fn follower(&self, name: &str) -> Option<Arc<watch::Sender<Option<ClaimNews>>>> {
         let inner = self.inner();
         inner.names.get(name).map(|named| Arc::clone(&named.news))
     }
 
-    /// Wakes the task of this claim, because it has something to send.
+    /// Wakes the named claim's task because it has something to send.
     pub(crate) fn wake_follower(&self, name: &str) {
         if let Some(news) = self.follower(name) {
-            // Sends the last known version again.
+            // Re-delivers the last known version.
             news.send_modify(|news| {
                 news.get_or_insert(ClaimNews::Look);
             });
         }
     }
 
-    /// Name of the claim with which this client asks for exactly this, if there is one.
+    /// Returns the name of a claim of this client that requests exactly `wanted`, if any.
     pub(crate) fn asks_with(&self, wanted: &[Wanted]) -> Option<String> {
         let inner = self.inner();
         let asks = |named: &Named| named.plan.as_ref().is_some_and(|it| it.wanted() == wanted);
@@ -41,38 +42,39 @@ impl Engine {
             .map(|(name, _)| name.clone())
     }
 
-    /// The channels to all tasks that follow a claim.
+    /// Returns the update channels of all claim tasks.
     pub(crate) fn followers(&self) -> Vec<Arc<watch::Sender<Option<ClaimNews>>>> {
         let inner = self.inner();
         let mut named: Vec<&Named> = inner.names.values().collect();
-        // A fixed order lets a simulation replay.
+        // Sort to keep simulations deterministic.
         named.sort_by_key(|it| it.task);
         named.iter().map(|it| Arc::clone(&it.news)).collect()
     }
 
-    /// Returns the number of claims that tasks are following.
+    /// Returns the number of claims that have a task.
     pub(crate) fn claim_count(&self) -> usize {
         self.inner().names.len()
     }
 
-    /// Whether an acquisition waits for its grant.
+    /// Returns whether any acquisition is waiting for its grant.
     pub(crate) fn has_waiting(&self) -> bool {
         let inner = self.inner();
         inner.tasks.values().any(|hold| hold.waits())
     }
 
-    /// Remembers that a create of this name got no answer, so that it may make a claim later.
+    /// Records that a create of this name got no response and may still be applied.
     pub(crate) fn note_no_answer(&self, name: &str) {
         self.inner().unanswered.insert(name);
     }
 
-    /// Whether a create of this name got no answer.
+    /// Returns whether a create of this name has an unknown outcome.
     pub(crate) fn had_no_answer(&self, name: &str) -> bool {
         self.inner().unanswered.contains(name)
     }
 
-    /// Whether a create without an answer has made this claim, and nothing takes care of it: no task, no search, and it has
-    /// not ended. Other claims of our session may belong to a copy of this process.
+    /// Returns whether this claim came from a create with an unknown outcome, is not finished, and
+    /// has neither a task nor an orphan search. Other claims with our session may belong to a clone
+    /// of this process.
     pub(crate) fn is_stray(&self, name: &str, uid: &str) -> bool {
         let inner = self.inner();
         inner.unanswered.contains(name)
@@ -82,40 +84,40 @@ impl Engine {
             && !inner.left_alone.contains(uid)
     }
 
-    /// Whether this claim has ended, or this client must not touch it.
+    /// Returns whether this claim is finished, or this client must not modify it.
     pub(crate) fn is_settled(&self, uid: &str) -> bool {
         let inner = self.inner();
         inner.done.contains(uid) || inner.left_alone.contains(uid)
     }
 
-    /// Remembers that a claim was released, or is gone.
+    /// Records that a claim was released or deleted.
     pub(crate) fn note_done(&self, uid: &str) {
         self.record.remove(uid);
         self.inner().done.insert(uid);
     }
 
-    /// Remembers that this client must not release a claim.
+    /// Records that this client must not release a claim.
     pub(crate) fn leave_alone(&self, uid: &str) {
         self.inner().left_alone.insert(uid);
     }
 
-    /// Remembers that a search for the claim of this name runs. False if one runs already.
+    /// Registers an orphan search for the named claim. Returns false if one is already running.
     pub(crate) fn add_orphan(&self, name: &str) -> bool {
         self.inner().orphans.insert(name.to_owned())
     }
 
-    /// The search for the claim of this name has ended.
+    /// Unregisters the orphan search for the named claim.
     pub(crate) fn remove_orphan(&self, name: &str) {
         self.inner().orphans.remove(name);
         self.note_change();
     }
 
-    /// Whether a limit is known to exist.
+    /// Returns whether a limit is known to exist.
     pub(crate) fn knows_limit(&self, key: &str) -> bool {
         self.inner().known_limits.contains(key)
     }
 
-    /// Remembers whether a limit exists.
+    /// Records whether a limit exists.
     pub(crate) fn note_limit(&self, key: &str, exists: bool) {
         let known = &mut self.inner().known_limits;
         if !exists {

@@ -1,19 +1,23 @@
-//! The I/O thread of a client: it sends all requests, and runs the tasks of all claims.
+//! A client's I/O thread, which sends all requests and runs all claim tasks, and the state that
+//! those tasks share.
 //!
-//! Callers reach it by spawning tasks and by flags, which never block and never fail. The thread lives as long as a client,
-//! a guard or a task does. It runs no code of callers: another thread calls their event listeners.
+//! Callers interact with it by spawning tasks and setting flags, neither of which blocks or fails.
+//! The thread runs as long as any client handle, guard or task exists. It never runs user code;
+//! event listeners are called on a separate thread.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
 //! | `thread` | the thread and its runtime |
-//! | `registry` | counts the tasks, and knows which task has which claim name |
-//! | `known`, `news` | what is remembered of claims, names and limits; the newest report about a claim |
-//! | `name_lock`, `place` | which process of a pod has a claim's name; where a process runs |
-//! | `record` | claims that this process has but does not use, for the case that it is killed |
+//! | `registry` | tracks tasks and the claim names they own |
+//! | `bookkeeping` | cached facts about claims, names and limits |
+//! | `claim_update` | the latest watch update for a claim |
+//! | `name_lock` | locks claim names among the processes of a pod |
+//! | `host_id` | identifies the host and network namespace in a session name |
+//! | `idle_claims_file` | lists unused claims, in case this process is killed |
 //! | `admission` | bounds the number of pending claims on each limit |
 //! | `single_flight` | lets concurrent callers share one read |
-//! | `closing` | closes a client |
-//! | `process` | refuses a client in a forked child |
+//! | `shutdown` | graceful shutdown |
+//! | `fork_check` | rejects the use of a client in a forked child |
 
 mod admission;
 mod closing;
@@ -56,13 +60,15 @@ pub(crate) use thread::{Thread, does_io};
 
 /// The maximum number of concurrent acquisitions of one client. Most of them wait in the process, without a claim.
 const ACQUISITIONS_MAX: usize = 1_000_000;
-/// Most ended claims that are remembered, so that a late message of the watch does not start a search for them.
+/// Maximum number of finished claims to remember, so that a late watch event does not trigger an
+/// orphan search.
 const REMEMBERED_MAX: usize = 16_384;
 
-/// Why an acquisition is waiting, as a message and as values; or why the API server could not be reached.
+/// Why an acquisition is waiting, as a message and as structured data; or why the API server could
+/// not be reached.
 pub(crate) type Diagnosis = Result<(String, Obstacles), String>;
 
-/// What an engine needs to start.
+/// The parameters of [`Engine::start`].
 pub(crate) struct Settings {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -70,20 +76,20 @@ pub(crate) struct Settings {
     pub(crate) seeded_bug: Option<SeededBug>,
 }
 
-/// What is shared by all tasks and guards of a client.
+/// The state shared by all tasks and guards of a client.
 pub(crate) struct Engine {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
     events: Arc<Events>,
     session: String,
-    /// The id of the process that it belongs to.
+    /// ID of the process that created the engine.
     process: u32,
     handle: Handle,
-    /// The watch of claims was started.
+    /// Whether the claim watch has been started.
     pub(crate) watches: AtomicBool,
     pub(crate) watch_works: AtomicBool,
     last_task: AtomicU64,
-    /// Number in the name of the next claim in a store of this process.
+    /// Suffix for the name of the next claim in an in-process store.
     last_direct: AtomicU64,
     inner: Mutex<Inner>,
     seeded_bug: Option<SeededBug>,
@@ -95,13 +101,14 @@ pub(crate) struct Engine {
     limit_reads: SingleFlight<String, LimitStatus>,
     /// Locks on claim names, so that no two processes of a pod use the same one.
     pub(crate) claim_names: Names,
-    /// The search for claims that a former process of this container left behind has begun. It runs once.
+    /// Whether the one-time scan for claims left by a previous process in this container has
+    /// started.
     pub(crate) looked_for_left_behind: AtomicBool,
-    /// Says what this process keeps, for others on this machine.
+    /// Lists this process's idle claims for other processes on this host.
     pub(crate) record: Record,
-    /// A task is looking for what ended processes kept.
+    /// Whether a task is scanning for claims left by dead processes.
     pub(crate) looks_for_ended: AtomicBool,
-    /// Grows whenever a task, a name or an orphan ends.
+    /// Incremented whenever a task, a name or an orphan search is removed.
     changed: watch::Sender<u64>,
     closed: watch::Sender<bool>,
     _stop: oneshot::Sender<()>,
@@ -112,11 +119,13 @@ struct Inner {
     tasks: HashMap<u64, Arc<Hold>>,
     names: HashMap<String, Named>,
     orphans: HashSet<String>,
-    /// Claims that have ended, by UID.
+    /// UIDs of finished claims.
     done: BoundedSet,
-    /// Claims that this client must not touch, by UID. Apart from `done`, whose many entries would push them out.
+    /// UIDs of claims that this client must not modify. Separate from `done`, whose many entries
+    /// would evict them.
     left_alone: BoundedSet,
-    /// Names of claims that may exist, because the create got no answer and its acquisition has ended.
+    /// Names of claims that may exist because a create got no response before its acquisition
+    /// finished.
     unanswered: BoundedSet,
     known_limits: HashSet<String>,
 }
@@ -160,7 +169,7 @@ impl Engine {
         locked(&self.inner)
     }
 
-    /// Returns whether a test has switched this bug on.
+    /// Returns whether a test has enabled this seeded bug.
     pub(crate) fn has_bug(&self, bug: SeededBug) -> bool {
         cfg!(feature = "testing") && self.seeded_bug == Some(bug)
     }
@@ -170,14 +179,15 @@ impl Engine {
         process::check(self.process)
     }
 
-    /// The name of a new claim in a store of this process. Only this process sees it, so it need not ask the kernel for one.
+    /// Returns a name for a new claim in an in-process store. It only has to be unique within this
+    /// process, so a counter avoids a system call for randomness.
     pub(crate) fn direct_name(&self) -> Arc<str> {
         let number = self.last_direct.fetch_add(1, Ordering::Relaxed);
         format!("claim-{}-{number}", self.session).into()
     }
 
     pub(crate) fn note_change(&self) {
-        // A task that subscribes after this check looks at the new state anyway.
+        // A task that subscribes after this check reads the new state anyway.
         if self.changed.receiver_count() == 0 {
             return;
         }
@@ -193,7 +203,7 @@ impl Engine {
         &self.events
     }
 
-    /// Id of this client's session. Claims with this session belong to this client.
+    /// Returns this client's session ID, which identifies the claims that it owns.
     pub(crate) fn session(&self) -> &str {
         &self.session
     }
@@ -210,18 +220,19 @@ impl Engine {
         *self.closed.borrow()
     }
 
-    /// Receives whether the client is closed.
+    /// Subscribes to the flag that is set when the client closes.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closed.subscribe()
     }
 
-    /// Runs something on the thread.
+    /// Spawns a task on the I/O thread.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.handle.spawn(work);
     }
 
-    /// Sends a request to the store from the I/O thread, because the store's connections belong to its runtime. The caller
-    /// needs no runtime. `None` if the thread has ended, the request panicked, or this is a forked child.
+    /// Runs a store request on the I/O thread, whose runtime drives the store's connections, so the
+    /// caller needs no runtime. Returns `None` if the thread has stopped, the request panicked, or
+    /// this is a forked child.
     pub(crate) async fn ask<T, F>(&self, request: impl FnOnce(Arc<dyn Store>) -> F) -> Option<T>
     where
         T: Send + 'static,
@@ -253,26 +264,26 @@ impl Engine {
         }
     }
 
-    /// Waits with the timer of the I/O thread, so the caller needs no runtime.
+    /// Sleeps using the I/O thread's timer, so the caller needs no runtime.
     pub(crate) async fn pause(&self, time: Duration) {
-        // A panic or the end of the thread ends the pause.
+        // Return early if the timer task panics or the thread stops.
         let timer = self
             .handle
             .spawn(async move { tokio::time::sleep(time).await });
         let _ = timer.await;
     }
 
-    /// Removes an acquisition that has no task from the count.
+    /// Removes an acquisition that has no [`TaskCountGuard`] from the task count.
     pub(crate) fn uncount(&self, task: u64) {
         self.inner().tasks.remove(&task);
         self.note_change();
     }
 
-    /// Adds an acquisition to the count, and returns its number.
+    /// Adds an acquisition to the task count and returns its ID.
     pub(crate) fn count(&self, hold: &Arc<Hold>) -> Result<u64, AcquireError> {
         let task = self.last_task.fetch_add(1, Ordering::Relaxed);
         let mut inner = self.inner();
-        // Checked under the lock, so that no acquisition begins unseen while the client is drained.
+        // Check under the lock, so that a concurrent drain cannot miss a new acquisition.
         if self.is_closed() {
             return Err(AcquireError::Closed);
         }

@@ -1,14 +1,16 @@
-//! Gives a claim's name to one live process of a pod at a time. The process that gets a name knows that no former
-//! holder of the name is still working. Equal requests that run at once get different names.
+//! Inter-process locks on claim names within a pod.
 //!
-//! On Linux, a process takes a name by binding a socket without a file (an abstract address) in the network namespace
-//! that the containers of a pod share. Only one process can bind it, and it is free as soon as that process has ended,
-//! in whatever way. No data is sent through it. Claims that do not belong to a pod take no name. Other systems run no
-//! pods, so there only the names within this process are told apart.
+//! A process that locks a name knows that no previous holder of that name is still running.
+//! Identical concurrent requests get different names.
 //!
-//! `sluice run` has a guardian process that may outlive it for a moment, together with the command. The guardian has a
-//! name of its own beside the claim's name. The process that gets the claim's name waits until the guardian's name is
-//! free too. Tested below.
+//! On Linux, the lock is an abstract Unix socket bound in the network namespace that the pod's
+//! containers share. Only one process can bind it, and the kernel frees it however that process
+//! exits. No data is sent over it. Only pod-bound claims lock their names. Other platforms do not
+//! run pods, so there the lock only covers the current process.
+//!
+//! The guardian of `sluice run` may briefly outlive it, together with the command. The guardian
+//! therefore holds a second lock for the name, and the next owner of the name waits until that one
+//! is free too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,24 +18,24 @@ use std::time::Duration;
 
 use crate::data::locked;
 
-/// How many equal requests of one container may be under way at once.
+/// Maximum number of identical concurrent requests from one container.
 pub(crate) const NUMBERS_MAX: u32 = 1_000;
-/// Pause between two checks whether a name is free.
+/// Poll interval while waiting for a name to become free.
 const FREED_PAUSE: Duration = Duration::from_millis(1);
-/// Prefix of the sockets of claims' names.
+/// Socket address prefix for claim name locks.
 #[cfg(target_os = "linux")]
 const PREFIX: &str = "sluice/claim/";
-/// Prefix of the sockets of guardians' names.
+/// Socket address prefix for guardian locks.
 #[cfg(target_os = "linux")]
 const GUARD_PREFIX: &str = "sluice/guard/";
 
-/// The names that the claims of one client have taken.
+/// The name locks held by one client.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     taken: Arc<Mutex<BTreeMap<String, NameHeld>>>,
 }
 
-/// A taken name. It is free again when this is dropped, or when its process has ended.
+/// A locked name. It is freed on drop, or when the process exits.
 #[derive(Debug)]
 pub(crate) struct NameLock {
     name: String,
@@ -41,7 +43,7 @@ pub(crate) struct NameLock {
 }
 
 impl Names {
-    /// Takes a name; `None` if a live process of this pod has it.
+    /// Locks a name. Returns `None` if a live process in this pod holds it.
     pub(crate) fn take(&self, name: &str) -> Option<NameLock> {
         let held = held(name)?;
         let name = name.to_owned();
@@ -50,14 +52,14 @@ impl Names {
         Some(NameLock { name, taken })
     }
 
-    /// Takes the first of `name-0`, `name-1` and so on that is free.
+    /// Locks the first free name among `name-0`, `name-1` and so on.
     pub(crate) fn numbered(&self, name: &str) -> Option<NameLock> {
         (0..NUMBERS_MAX).find_map(|number| self.take(&format!("{name}-{number}")))
     }
 
-    /// Call this in a forked child. It closes the child's copies of the sockets, so that the names are free when the
-    /// parent frees them. If another thread of the parent was taking a name during the fork, the copies stay until the
-    /// child ends.
+    /// Closes the sockets that a forked child inherited, so that the names become free when the
+    /// parent frees them. If another thread was locking a name during the fork, the sockets stay
+    /// open until the child exits.
     pub(crate) fn abandon(&self) {
         if let Ok(mut taken) = self.taken.try_lock() {
             taken.clear();
@@ -66,7 +68,8 @@ impl Names {
 }
 
 impl NameLock {
-    /// Whether a guardian is still ending the command of a `sluice run` that had this name before.
+    /// Returns whether the guardian of a previous `sluice run` with this name is still terminating
+    /// its command.
     pub(crate) fn is_guarded(&self) -> bool {
         #[cfg(target_os = "linux")]
         return linux::is_bound(GUARD_PREFIX, &self.name);
@@ -74,7 +77,7 @@ impl NameLock {
         false
     }
 
-    /// The name.
+    /// Returns the name.
     pub(crate) fn as_str(&self) -> &str {
         &self.name
     }
@@ -86,15 +89,15 @@ impl Drop for NameLock {
     }
 }
 
-/// Waits until no process of this pod has the name. When another thread starts a program, that program has copies of
-/// our sockets for some milliseconds, until it runs its own code.
+/// Waits until no process in this pod holds the name. A child spawned by another thread inherits
+/// our sockets for a few milliseconds, until it calls `exec`.
 pub(crate) async fn freed(name: &str) {
     while is_taken(name) {
         tokio::time::sleep(FREED_PAUSE).await;
     }
 }
 
-/// A guardian keeps this for as long as it watches a command that runs under a claim of this name.
+/// The lock that a guardian holds while it supervises a command running under the named claim.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct LockedName {
@@ -103,8 +106,8 @@ pub struct LockedName {
 }
 
 impl LockedName {
-    /// Takes the name. If that fails, another process guards the same name. This is harmless, because the next holder
-    /// waits until both are gone.
+    /// Locks the name. This fails only if another process guards the same name, which is harmless
+    /// because the next holder waits for both to exit.
     #[doc(hidden)]
     pub fn by(name: &str) -> Self {
         #[cfg(target_os = "linux")]
@@ -129,15 +132,15 @@ mod linux {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-    /// The socket that a process keeps open for as long as it has a name.
+    /// The socket that holds a name while it is open.
     pub(crate) type NameHeld = UnixDatagram;
 
-    /// Takes a name, unless a live process of this pod has it.
+    /// Locks a name, unless a live process in this pod holds it.
     pub(crate) fn held(name: &str) -> Option<NameHeld> {
         bound(super::PREFIX, name)
     }
 
-    /// Whether a live process of this pod has the name.
+    /// Returns whether a live process in this pod holds the name.
     pub(crate) fn is_taken(name: &str) -> bool {
         is_bound(super::PREFIX, name)
     }
@@ -146,7 +149,7 @@ mod linux {
         UnixDatagram::bind_addr(&address(prefix, name)?).ok()
     }
 
-    /// Checks the name without taking it, even for a moment.
+    /// Probes the name without binding it, even briefly.
     pub(crate) fn is_bound(prefix: &str, name: &str) -> bool {
         let address = address(prefix, name);
         let socket = UnixDatagram::unbound().ok();

@@ -1,20 +1,22 @@
-//! What the registry of an engine has of each claim: the newest report of the watch, and sets of names that stay small.
+//! Types for the engine's per-claim state: the latest watch update, and bounded sets of names and
+//! UIDs.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use crate::store::ClaimVersion;
 
-/// The newest report about a claim.
+/// The latest update for a claim.
 #[derive(Clone, Debug)]
 pub(crate) enum ClaimNews {
-    /// This version of the claim was seen.
+    /// The watch delivered this version.
     Version(Arc<ClaimVersion>),
-    /// The claim may be gone, or the watch may have missed a change: the task has to read the claim.
+    /// The claim may have been deleted, or the watch may have missed a change, so the task must
+    /// read it.
     Look,
 }
 
-/// A set of at most `most` texts. The oldest one is forgotten first.
+/// A set of at most `capacity` strings, with FIFO eviction.
 #[derive(Debug, Default)]
 pub(crate) struct BoundedSet {
     most: usize,

@@ -1,17 +1,18 @@
-//! Where a process runs, as a part of its session's name.
+//! Encodes the host and network namespace of a process in its session name.
 //!
-//! The lock on a claim's name ([`crate::engine::name_lock`]) shows only processes of the same network. A program in a container that a
-//! pod starts itself can have the variables of that pod and a network of its own: it does not see who works under the name. So
-//! the end of `SESSION-MACHINE-NETWORK` says where the former holder ran.
+//! Name locks ([`crate::engine::name_lock`]) are only visible within one network namespace. A
+//! process in a nested container can inherit the pod's environment variables but have a separate
+//! namespace, so it cannot tell who is using a name. Session names therefore have the form
+//! `SESSION-MACHINE-NETWORK`, which records where the previous holder ran.
 
 use sha2::{Digest as _, Sha256};
 
 use crate::data::random;
 
-/// Letters for a machine, and for a network.
+/// Length of the machine hash and of the network hash.
 const LETTERS: usize = 8;
 
-/// The name of a new session of this process.
+/// Generates a session name for this process.
 pub(crate) fn new_session() -> String {
     let random = random::name("");
     match here() {
@@ -20,8 +21,11 @@ pub(crate) fn new_session() -> String {
     }
 }
 
-/// Whether a free name in `own` proves that the process of the session `former` does not work any more: both run in one network, or
-/// the machine was started again since. Sessions of clients that do not name their place count as running here.
+/// Returns whether a free name lock, as observed by session `own`, proves that session `previous`
+/// has stopped.
+///
+/// It does if both share a network namespace, or if the machine has rebooted since. Sessions
+/// without a host ID are assumed to be local.
 pub(crate) fn names_prove(former: &str, own: &str) -> bool {
     match (place(former), place(own)) {
         (Some((former, from)), Some((machine, network))) => former != machine || from == network,
@@ -35,7 +39,8 @@ fn place(session: &str) -> Option<(&str, &str)> {
     Some((machine, network))
 }
 
-/// The start of this machine, and this network. `None` on systems that have no networks for containers.
+/// Returns hashes of the boot ID and the network namespace, or `None` on platforms without network
+/// namespaces.
 fn here() -> Option<(String, String)> {
     let boot = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     let network = std::fs::read_link("/proc/self/ns/net").ok()?;
@@ -60,9 +65,9 @@ mod tests {
         assert!(!names_prove("former-mmmmmmmm-oooooooo", own));
         assert!(
             names_prove("former-llllllll-oooooooo", own),
-            "the machine was started again"
+            "the machine was rebooted"
         );
-        assert!(names_prove("former", own), "an earlier client");
+        assert!(names_prove("former", own), "a session from an older client");
     }
 
     #[test]

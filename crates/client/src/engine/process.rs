@@ -1,7 +1,7 @@
-//! Refuses a client in a forked child. The child has a copy of the client but none of its threads: it would wait for an
-//! answer that cannot come, and count the slots of embedded limits in its own copy.
+//! Rejects the use of a client in a forked child.
 //!
-//! Tested below.
+//! The child inherits the client but none of its threads. It would wait forever for responses, and
+//! count the slots of embedded limits in its own copy.
 
 use crate::data::AcquireError;
 
@@ -12,7 +12,7 @@ pub(super) fn check(owner: u32) -> Result<(), AcquireError> {
         return Ok(());
     }
     Err(AcquireError::Invalid(format!(
-        "this client belongs to process {owner}, and this is its forked child {this}; connect a client after the fork"
+        "this client was created in process {owner} and cannot be used in its forked child {this}; connect a new client after the fork"
     )))
 }
 
@@ -24,6 +24,6 @@ mod tests {
     fn a_forked_child_is_refused() {
         assert_eq!(check(std::process::id()), Ok(()));
         let error = check(1).unwrap_err().to_string();
-        assert!(error.contains("process 1, and this is its forked child"));
+        assert!(error.contains("process 1 and cannot be used in its forked child"));
     }
 }

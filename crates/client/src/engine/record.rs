@@ -1,13 +1,15 @@
-//! The idle-claims file: lists the claims that this process has but is not using, so that another process on this host
-//! can release them if this one is killed.
+//! The idle-claims file: lists the claims that this process owns but is not using, so that another
+//! process on this host can release them if this one is killed.
 //!
-//! The process holds a lock on the file, which the kernel drops when it exits. A stopped process keeps the lock. So an
-//! unlocked file proves that its idle claims are unused, and `claim/ended.rs` releases them. The file is on a memory
-//! file system where there is one, and only its owner can read it. If it cannot be written, the claims expire instead.
+//! The process holds a lock on the file, which the kernel drops when it exits. A stopped process
+//! keeps the lock. So an unlocked file proves that its idle claims are unused, and
+//! `claim/reap_dead_process.rs` releases them. The file is on a memory file system where there is
+//! one, and only its owner can read it. If it cannot be written, the claims expire instead.
 //!
-//! A killed process may leave children that are still working, so a claim is marked as in use *before* its guard is
-//! returned. Each claim has a fixed-size line, `UID NAME`. Overwriting the first byte with `#` marks it, in one system
-//! call. A reader that does not know the mark sees a UID that matches no claim.
+//! A killed process may leave children that are still working, so a claim is marked as in use
+//! *before* its guard is returned. Each claim has a fixed-size line, `UID NAME`. Overwriting the
+//! first byte with `#` marks it, in one system call. A reader that does not know the mark sees a
+//! UID that matches no claim.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -28,15 +30,15 @@ const LINE_BYTES: usize = 512;
 const BYTES_MAX: u64 = CLAIMS_MAX * LINE_BYTES as u64;
 /// Marks a line whose claim must not be released.
 const NOT_IDLE: &str = "#";
-/// Letters that stand for a server and a namespace in the name of a file.
+/// Length of the hash of the server and namespace in a file name.
 const PLACE_LETTERS: usize = 12;
 
-/// The file of one session.
+/// The idle-claims file of one session.
 #[derive(Debug)]
 pub(crate) struct Record {
-    /// `None` if the claims are in this process alone.
+    /// `None` for an in-process store.
     path: Option<PathBuf>,
-    /// A forked child has a copy of this value, but the claims are its parent's.
+    /// The owning process. A forked child inherits this value, but the claims remain its parent's.
     process: u32,
     is_abandoned: AtomicBool,
     state: Mutex<State>,
@@ -59,18 +61,19 @@ struct Line {
     users: u32,
 }
 
-/// What a process that has ended kept.
+/// The idle claims of a process that has exited.
 pub(crate) struct Ended {
     pub(crate) session: String,
     /// UID and name of each claim.
     pub(crate) claims: Vec<(String, String)>,
-    /// Locked, so that no other process reads it too.
+    /// Held locked, so that only one process reaps the session.
     _file: File,
     path: PathBuf,
 }
 
 impl Record {
-    /// The record of a session whose claims are at this address. Creates no file yet.
+    /// Creates the handle for a session whose claims are stored at `address`. The file is created
+    /// lazily.
     pub(crate) fn new(address: Option<&str>, session: &str) -> Self {
         let path = address.map(|it| directory().join(format!("{}{session}", prefix(it))));
         Self {
@@ -126,7 +129,7 @@ impl Record {
         }
     }
 
-    /// Undoes one [`Record::begin_use`]. The claim is idle again after the last one.
+    /// Undoes one [`IdleClaimsFile::begin_use`]. The claim is idle again after the last one.
     pub(crate) fn end_use(&self, uid: &str) {
         if let Some((path, mut state)) = self.open()
             && let Some(line) = state.claims.get_mut(uid)
@@ -200,7 +203,7 @@ fn write_at(mut file: &File, text: &str, offset: u64) -> io::Result<()> {
     io::Write::write_all(&mut file, text.as_bytes())
 }
 
-/// Creates a file that is locked from the moment when others can find it.
+/// Creates a file that is already locked when it appears under `path`.
 fn create(path: &Path) -> io::Result<File> {
     let hidden = path.with_file_name(random::name(".sluice-"));
     let mut options = OpenOptions::new();
@@ -215,7 +218,7 @@ fn create(path: &Path) -> io::Result<File> {
     shown.map(|()| file)
 }
 
-/// Reads what ended processes of this user and machine kept at this address.
+/// Returns the sessions for `address` whose processes, run by this user on this host, have exited.
 pub(crate) fn ended(address: &str) -> Vec<Ended> {
     let prefix = prefix(address);
     let Ok(entries) = fs::read_dir(directory()) else {
@@ -252,13 +255,14 @@ fn read(path: PathBuf, session: &str) -> Option<Ended> {
 }
 
 impl Ended {
-    /// All of it was released.
+    /// Deletes the file, once all its claims have been released.
     pub(crate) fn forget(self) {
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// Whether this user has written the file itself: others must not choose what we release.
+/// Returns whether the file belongs to this user. Other users must not control which claims we
+/// release.
 #[cfg(unix)]
 fn is_own(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
@@ -272,7 +276,8 @@ fn is_own(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|it| it.is_file())
 }
 
-/// In memory, because a lock on a file of a network holds only on one machine.
+/// Returns the directory for the files. Prefers a memory file system, because a lock on a network
+/// file system may only apply to one host.
 fn directory() -> PathBuf {
     let memory = Path::new("/dev/shm");
     match memory.is_dir() {
@@ -306,7 +311,7 @@ mod tests {
         record.abandon();
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
-            // A program that another test starts has a copy of the file for a moment.
+            // A child spawned by another test briefly inherits the file descriptor.
             let shown = all(address);
             if !shown.is_empty() || Instant::now() > deadline {
                 return shown;
@@ -345,7 +350,7 @@ mod tests {
         record.add("u1", "claim-u1");
         record.add("u2", "claim-u2");
         record.remove("u1");
-        assert_eq!(all(&address), [], "its process lives");
+        assert_eq!(all(&address), [], "the process is still alive");
         let kept = vec![("u2".to_owned(), "claim-u2".to_owned())];
         assert_eq!(after_kill(&record, &address), [("s".to_owned(), kept)]);
         assert_eq!(all("https://other"), []);

@@ -1,5 +1,5 @@
-//! Counts the tasks of a client, and gives a claim's name to one task at a time, so that an id is acquired only once.
-//! Tested by `tests/it/sdk/ids.rs`.
+//! Tracks a client's tasks, and assigns each claim name to one task at a time so that an ID is
+//! never held twice. Tested by `tests/it/sdk/ids.rs`.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use super::news::ClaimNews;
 use crate::data::{Plan, ReleaseError};
 use crate::hold::{Hold, Intent, Successor};
 
-/// The task that has a name.
+/// The task that owns a claim name.
 pub(super) struct Named {
     pub(super) task: u64,
     pub(super) hold: Arc<Hold>,
-    /// What the task asked for. `None` for a resumed claim.
+    /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
     pub(super) news: Arc<watch::Sender<Option<ClaimNews>>>,
 }
 
-/// A task's right to a name, until this is dropped.
+/// A task's ownership of a claim name, which is freed on drop.
 pub(crate) struct Registration {
     engine: Arc<Engine>,
     task: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Registration {
     pub(crate) news: watch::Receiver<Option<ClaimNews>>,
 }
 
-/// A task in the count, until this is dropped.
+/// Keeps a task in the engine's task count until dropped.
 pub(crate) struct Counted {
     engine: Arc<Engine>,
     task: u64,
@@ -43,21 +43,27 @@ impl Counted {
         }
     }
 
-    /// Keeps the task in the count until [`Engine::uncount`] is called with the returned number.
+    /// Disarms the guard. The task stays counted until [`Engine::untrack_task`] is called with the
+    /// returned ID.
     pub(crate) fn stay(mut self) -> u64 {
         self.stays = true;
         self.task
     }
 
-    /// The engine that counts the task.
+    /// Returns the engine that tracks the task.
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
     }
 
-    /// Takes a name. If another acquisition of this client has the name, that one has to give up its claim first, and its program
-    /// the slots. The UID of that claim is then returned too, because its former holder is known to have given it up. If the other
-    /// acquisition asked for something else, this fails with the difference, and the other one keeps its claim. The same holds
-    /// for a detached claim (no `plan`) that this client has resumed already.
+    /// Registers this task as the owner of a claim name.
+    ///
+    /// If another acquisition by this client owns the name, waits until the application has given
+    /// up those slots and the other task has yielded. The UID of its claim is then returned as
+    /// well, because the previous holder is known to have stopped.
+    ///
+    /// Fails with the difference if the other acquisition has a different request, or if this
+    /// client has already resumed the detached claim (`plan` is `None`). The other acquisition then
+    /// keeps its claim.
     pub(crate) async fn register(
         &self,
         name: &str,
@@ -65,7 +71,8 @@ impl Counted {
         plan: Option<&Arc<Plan>>,
     ) -> Result<(Registration, Option<String>), String> {
         let mut former = None;
-        // Kept until the name is ours: the former task leaves its claim to us only as long as we wait.
+        // Held until the name is ours: the previous task yields its claim only while a successor is
+        // waiting.
         let mut _waits = None;
         let mut changed = self.engine.changed.subscribe();
         loop {
@@ -96,7 +103,7 @@ impl Counted {
                             return Err(difference);
                         }
                         if plan.is_none() && named.hold.intent() == Intent::Keep {
-                            return Err("it was resumed already".to_owned());
+                            return Err("it has already been resumed".to_owned());
                         }
                         Arc::clone(&named.hold)
                     }
@@ -105,14 +112,15 @@ impl Counted {
             let successor = Successor::of(&other);
             successor.former_left().await;
             _waits = Some(successor);
-            // An earlier holder may still use a claim that the other acquisition has taken over itself.
+            // If the other acquisition itself took over the claim, an even earlier holder may still
+            // be using it.
             let former_may_believe = other.lease(|lease, now| lease.former_may_believe(now));
             let uid = other.uid();
             if !uid.is_empty() && former_may_believe != Some(true) {
                 former = Some(uid);
             }
             if changed.changed().await.is_err() {
-                // Cannot happen: the engine keeps the sender, and `self` keeps the engine.
+                // Unreachable: the engine owns the sender, and `self` keeps the engine alive.
                 std::future::pending::<()>().await;
             }
         }
@@ -137,11 +145,11 @@ impl Drop for Counted {
             return;
         }
         let hold = self.engine.inner().tasks.remove(&self.task);
-        // No caller waits for a task that has panicked.
+        // Wake anyone waiting on the task, in case it panicked.
         if let Some(hold) = hold {
             hold.end(Err(ReleaseError::Unavailable {
                 claim: hold.name().to_owned(),
-                detail: "its task has ended".to_owned(),
+                detail: "the claim's task stopped unexpectedly".to_owned(),
             }));
         }
         self.engine.note_change();

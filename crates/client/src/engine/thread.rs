@@ -1,7 +1,7 @@
-//! The thread of a client, with a runtime of its own: connections that are made inside belong to it.
+//! A client's I/O thread and its dedicated runtime, which drives the connections created within it.
 //!
-//! Clients that got a `kube::Client` from the caller share one thread, which never ends. The caller's own requests may use
-//! connections that belong to this thread, and would fail if it ended.
+//! Clients built from a caller's `kube::Client` share one thread that never stops. The caller's own
+//! requests may use pooled connections driven by this thread, and would fail if it stopped.
 
 use std::cell::Cell;
 use std::io;
@@ -20,28 +20,29 @@ thread_local! {
     static DOES_IO: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Notes that this thread does the I/O of a client from now on.
+/// Marks the current thread as an I/O thread.
 fn note_io_thread() {
     DOES_IO.set(true);
 }
 
-/// Whether this thread does the I/O of a client, and must not wait.
+/// Returns whether the current thread is a client's I/O thread, which must not block.
 pub(crate) fn does_io() -> bool {
     DOES_IO.get()
 }
 
-/// A thread with a runtime.
+/// A handle to an I/O thread and its runtime.
 pub(crate) struct Thread {
     pub(super) handle: Handle,
     pub(super) stop: oneshot::Sender<()>,
 }
 
-/// The thread that never ends, and the id of its process: a forked child has to start its own thread.
+/// The shared thread and the ID of the process that started it. A forked child must start a new
+/// one.
 #[cfg(feature = "cluster")]
 static LASTING: Mutex<Option<(u32, Thread)>> = Mutex::new(None);
 
 impl Thread {
-    /// Returns the thread that never ends. Starts it if there is none yet.
+    /// Returns the shared thread that never stops, starting it if necessary.
     #[cfg(feature = "cluster")]
     pub(crate) fn lasting() -> io::Result<Self> {
         let process = std::process::id();
@@ -67,7 +68,7 @@ impl Thread {
         Self { handle, stop }
     }
 
-    /// Starts a thread. It ends when the returned value is dropped.
+    /// Starts a thread that stops when the returned value is dropped.
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -79,13 +80,13 @@ impl Thread {
             .spawn(move || {
                 note_io_thread();
                 let _ = runtime.block_on(stopped);
-                // Does not wait for a DNS lookup that hangs.
+                // Do not wait for a hanging DNS lookup.
                 runtime.shutdown_background();
             })?;
         Ok(Self { handle, stop })
     }
 
-    /// Enters the runtime. Connections that are made before the guard is dropped belong to this thread.
+    /// Enters the runtime, so that it drives the connections created before the guard is dropped.
     #[cfg(feature = "cluster")]
     pub(crate) fn enter(&self) -> EnterGuard<'_> {
         self.handle.enter()

@@ -1,8 +1,8 @@
-//! Reports what happened to acquisitions, for statistics: by a callback, and as `tracing` events of target
-//! `sluice::client`.
+//! Acquisition events for monitoring, delivered to a callback and as `tracing` events with the
+//! target `sluice::client`.
 //!
-//! A callback runs on a thread of its own and never delays a renewal. If it falls behind by more than [`EVENTS_MAX`]
-//! events, further events are dropped and counted, and the log says so.
+//! The callback runs on a dedicated thread and never delays a renewal. If it falls more than
+//! [`EVENTS_MAX`] events behind, further events are dropped, counted and reported in the log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,10 +14,13 @@ use tracing::{Level, info, warn};
 
 use crate::data::Loss;
 
-/// Most events that wait for a callback.
+/// Maximum number of events queued for the callback.
 const EVENTS_MAX: usize = 1024;
 
-/// Something that happened to an acquisition.
+/// An event in the lifecycle of an acquisition, passed to
+/// [`ClientBuilder::on_event`](crate::ClientBuilder::on_event).
+///
+/// # Examples
 ///
 /// ```
 /// let builder = sluice::client::Client::builder().on_event(|event| println!("{event:?}"));
@@ -25,21 +28,24 @@ const EVENTS_MAX: usize = 1024;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Event {
-    /// Number of the event in this client, from 1.
+    /// The event's sequence number within this client, starting at 1.
     pub id: u64,
-    /// When it happened.
+    /// When the event occurred.
     pub at: SystemTime,
-    /// Name of the claim. Empty if slots were taken from the part of a rate that the program already has.
+    /// The name of the claim. Empty if the slots came from a share of a rate limit that the client
+    /// had prefetched.
     pub claim: String,
-    /// UID of the claim, once it has one.
+    /// The UID of the claim, if it has been created.
     pub uid: Option<String>,
-    /// What was asked for.
+    /// A human-readable description of the request.
     pub request: String,
-    /// What happened.
+    /// The kind of event and its details.
     pub kind: EventKind,
 }
 
-/// What happened.
+/// The kind of an [`Event`].
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{Client, EventKind};
@@ -53,7 +59,7 @@ pub struct Event {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// The slots are held from now on.
+    /// The slots were acquired.
     Acquired {
         /// How long the request waited.
         waited: Duration,
@@ -62,10 +68,10 @@ pub enum EventKind {
     Released {
         /// How long the slots were held.
         held: Duration,
-        /// Number of the `Acquired` event that this one follows.
+        /// The [`Event::id`] of the corresponding `Acquired` event.
         follows: u64,
     },
-    /// The request reached its timeout.
+    /// The request timed out.
     TimedOut {
         /// How long the request waited.
         waited: Duration,
@@ -76,7 +82,7 @@ pub enum EventKind {
         loss: Loss,
         /// How long the slots were held.
         held: Duration,
-        /// Number of the `Acquired` event that this one follows.
+        /// The [`Event::id`] of the corresponding `Acquired` event.
         follows: u64,
     },
 }
@@ -92,7 +98,7 @@ pub(crate) struct Events {
 }
 
 impl Events {
-    /// Starts the callback's thread, if there is one.
+    /// Creates the sink, starting the callback thread if there is a listener.
     pub(crate) fn start(listener: Option<Listener>) -> std::io::Result<Self> {
         let lane = match listener {
             Some(listener) => {
@@ -111,13 +117,13 @@ impl Events {
         })
     }
 
-    /// Whether the log shows ordinary events (level `INFO`).
+    /// Returns whether logging is enabled at level `INFO`, which all events but losses use.
     pub(crate) fn is_logged() -> bool {
         tracing::enabled!(target: "sluice::client", Level::INFO)
     }
 
-    /// Reports an event other than a loss, and returns its number. `kind` is called only if the callback or the log
-    /// uses it.
+    /// Emits an event other than a loss and returns its ID. `kind` is evaluated only if there is a
+    /// callback or logging is enabled.
     pub(crate) fn emit(
         &self,
         claim: &str,
@@ -135,7 +141,7 @@ impl Events {
         self.last.fetch_add(1, Ordering::Relaxed).wrapping_add(1)
     }
 
-    /// Reports any event, and returns its number.
+    /// Emits an event unconditionally and returns its ID.
     pub(crate) fn tell(
         &self,
         claim: &str,
@@ -157,7 +163,7 @@ impl Events {
             if let Err(TrySendError::Full(_)) = lane.try_send(event) {
                 let missed = self.missed.fetch_add(1, Ordering::Relaxed);
                 if missed.is_power_of_two() || missed == 0 {
-                    warn!(target: "sluice::client", missed, "the event callback is too slow: events are missed");
+                    warn!(target: "sluice::client", missed, "event callback is too slow; dropping events");
                 }
             }
         }
@@ -173,10 +179,10 @@ impl fmt::Debug for Events {
 
 fn call(events: &Receiver<Event>, listener: &Listener) {
     for event in events {
-        // A callback that panics is the caller's fault. The next event still reaches it.
+        // Keep delivering events after the callback panics.
         let told = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| listener(&event)));
         if told.is_err() {
-            warn!(target: "sluice::client", id = event.id, "the event callback panicked");
+            warn!(target: "sluice::client", id = event.id, "event callback panicked");
         }
     }
 }

@@ -1,22 +1,25 @@
-//! Decides how long a holder may believe that it holds its claim: a pure state machine over times and answers.
+//! The holder's side of the lease protocol: a pure state machine that decides when a lease is valid
+//! and when to renew it.
 //!
-//! The lease counts from when the create, or the last acknowledged renewal, was *sent*. The holder stops believing a
-//! safety margin before the lease ends. The controller counts from when it sees the same write, and adds time to the
-//! lease. So whatever the two clocks say, the holder is the first to give up (tests/models/README.md, "What claims rely
-//! on").
+//! The holder measures the lease from when the create, or the last acknowledged renewal, was
+//! *sent*, and subtracts a safety margin. The controller measures from when it observes the same
+//! write, and adds a margin. So regardless of clock offset, the holder gives up first
+//! (tests/models/README.md, "What claims rely on").
 //!
-//! - A claim that waited for long, or was taken over while it waited, is renewed first. Its holder believes once that
-//!   renewal is acknowledged.
-//! - A process that takes over a granted claim believes only when the former holder cannot any more: one whole lease
-//!   after the takeover was acknowledged. It renews the claim meanwhile. It need not wait if the former holder is known
-//!   to have stopped.
-//! - Each try of a renewal has its own number. If an answer is lost and the number is seen later, the lease still
-//!   counts from when that try was sent. A refused try says nothing about the lease.
-//! - Of two copies of a process that renew one claim, one sees a number that is not its own, and has lost the claim
-//!   ([`Numbers`]).
-//! - A lost claim stays lost.
+//! - A claim that waited a long time, or was taken over while pending, is renewed first. Its lease
+//!   is valid only once that renewal is acknowledged.
+//! - After a takeover of a granted claim, the lease is valid only once the predecessor's must have
+//!   expired: one full lease after the takeover was acknowledged. The new holder renews the claim
+//!   in the meantime. There is no wait if the predecessor is known to have stopped.
+//! - Each renewal attempt has its own sequence number. If the response is lost and the number is
+//!   observed later, the lease is still measured from when that attempt was sent. A rejected
+//!   attempt does not affect the lease.
+//! - If two clones of a process renew the same claim, one of them observes a sequence number that
+//!   it did not send, and loses the claim ([`RenewalSequence`]).
+//! - A loss is permanent.
 //!
-//! Never reads a clock and never sends anything. Tested in `lease_tests.rs`, by examples and over all short histories.
+//! This module never reads a clock or performs I/O. `lease_tests.rs` checks it exhaustively over
+//! all short histories.
 
 use std::time::Duration;
 
@@ -28,18 +31,18 @@ mod numbers;
 
 pub(crate) use numbers::Numbers;
 
-/// Shortest safety margin: a holder stops believing at least this long before its lease ends.
+/// Minimum safety margin: the holder treats the lease as expired at least this long before it ends.
 const GUARD_MIN: Duration = Duration::from_secs(2);
-/// A holder is suspect after this many failed renewals in a row.
+/// Number of consecutive failed renewals after which the lease is suspect.
 const SUSPECT_MISSES: u32 = 2;
-/// Longest that one try of a renewal may take.
+/// Maximum timeout for one renewal attempt.
 const TRY_MAX: Duration = Duration::from_secs(10);
-/// Shortest pause after a failed renewal.
+/// Minimum delay after a failed renewal.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// Longest pause after a failed renewal.
+/// Maximum delay after a failed renewal.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// How a holder got its claim.
+/// How a holder obtained its claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// The holder created the claim.
@@ -47,24 +50,25 @@ pub(crate) enum Origin {
         /// When the first create was sent.
         first_sent: Stamp,
     },
-    /// The holder took over a claim that waited, by writing its own session.
+    /// The holder took over a pending claim by writing its own session.
     AdoptedWaiting {
         /// When the takeover was sent.
         sent: Stamp,
     },
-    /// The holder took over a granted claim, by writing its own session.
+    /// The holder took over a granted claim by writing its own session.
     AdoptedGranted {
         /// When the takeover was sent.
         sent: Stamp,
         /// When the takeover was acknowledged.
         acknowledged: Stamp,
-        /// The former holder is known to have stopped.
+        /// Whether the previous holder is known to have stopped.
         former_ended: bool,
     },
 }
 
 impl Origin {
-    /// Whether a former holder may still believe in the claim when it is taken over.
+    /// Returns whether a previous holder may still consider its lease valid at the time of the
+    /// takeover.
     pub(crate) fn former_may_believe(self) -> bool {
         matches!(
             self,
@@ -76,39 +80,41 @@ impl Origin {
     }
 }
 
-/// The lease of a granted claim, as its holder counts it.
+/// The lease of a granted claim, as tracked by its holder.
 #[derive(Clone, Debug)]
 pub(crate) struct ClaimLease {
     duration: Duration,
     /// When the last acknowledged write was sent.
     since: Stamp,
-    /// Number of the last acknowledged renewal.
+    /// Sequence number of the last acknowledged renewal.
     acknowledged: i64,
     numbers: Numbers,
     misses: u32,
-    /// A renewal has to be acknowledged before the holder may believe.
+    /// Whether a renewal must be acknowledged before the lease becomes valid.
     unconfirmed: bool,
-    /// When the claim was seen Granted.
-    seen: Stamp,
-    /// The former holder may believe for one lease from this moment on.
+    /// When the grant was observed.
+    granted_at: Stamp,
+    /// The previous holder may consider its lease valid for one lease duration from this time.
     quiet_since: Option<Stamp>,
-    /// The next renewal is due this long after this moment.
+    /// Start and length of the delay until the next renewal.
     next: (Stamp, Duration),
-    /// Since when the holder has believed.
+    /// When the lease first became valid.
     believed: Option<Stamp>,
     lost: Option<Loss>,
-    /// How many acquisitions the controller lets use the claim at once. Other requests wait for the rest.
+    /// The number of concurrent uses that the controller allows. Other requests are waiting for the
+    /// remaining copies.
     allowed: u32,
-    /// How many acquisitions still need the claim, if that is fewer than were granted.
+    /// The number of copies still needed, if fewer than were granted.
     copies: Option<i32>,
-    /// Lowest number of copies that the claim itself has shown.
+    /// The lowest number of copies observed on the claim.
     copies_shown: i32,
-    /// The next renewal is due immediately, because it has to write `copies`.
+    /// Whether a renewal is due immediately, to write `copies`.
     is_urgent: bool,
 }
 
 impl ClaimLease {
-    /// The claim was seen Granted. `seq` is the number of its last renewal, `roll` a random number from 0 to 1.
+    /// Starts tracking a claim whose grant was just observed. `seq` is its last renewal sequence
+    /// number, and `jitter` a random number from 0 to 1.
     pub(crate) fn granted(
         origin: Origin,
         duration: Duration,
@@ -135,7 +141,7 @@ impl ClaimLease {
             numbers: Numbers::new(seq),
             misses: 0,
             unconfirmed,
-            seen: now,
+            granted_at: now,
             quiet_since,
             next: (since, Duration::ZERO),
             believed: None,
@@ -151,10 +157,10 @@ impl ClaimLease {
         lease
     }
 
-    /// What the holder may believe; `None` while it may not believe yet.
+    /// Returns the state of the lease, or `None` if it is not valid yet.
     pub(crate) fn belief(&mut self, now: Stamp) -> Option<Belief> {
         let over = if self.unconfirmed {
-            now.at_most_since(self.seen) >= self.duration
+            now.at_most_since(self.granted_at) >= self.duration
         } else {
             self.elapsed(now) >= self.patience()
         };
@@ -168,7 +174,7 @@ impl ClaimLease {
             return None;
         }
         self.believed.get_or_insert(now);
-        // A thread that gets no CPU time has no failed renewals, but its renewals are late all the same.
+        // A starved thread has no failed renewals, but its renewals are still late.
         let late = self.elapsed(now) >= self.duration.mul_f64(0.75);
         if self.misses >= SUSPECT_MISSES || late {
             Some(Belief::Suspect)
@@ -177,68 +183,69 @@ impl ClaimLease {
         }
     }
 
-    /// How long the lease lasts without a renewal.
+    /// Returns the lease duration.
     pub(crate) fn duration(&self) -> Duration {
         self.duration
     }
 
-    /// How the claim was lost, if it was.
+    /// Returns how the claim was lost, if it was.
     pub(crate) fn loss(&self) -> Option<&Loss> {
         self.lost.as_ref()
     }
 
-    /// How many acquisitions the controller lets use the claim at once. If more were granted, the controller wants the
-    /// rest back after their current uses.
+    /// Returns the number of concurrent uses that the controller allows. Any further copies have
+    /// been recalled, and are released after their current uses.
     pub(crate) fn allowed(&self) -> u32 {
         self.allowed
     }
 
-    /// Only this many acquisitions need the claim from now on. The next renewal says so, and is due immediately.
+    /// Reduces the claim to this many copies, and schedules an immediate renewal to write that.
     pub(crate) fn keep(&mut self, copies: u32) {
         let copies = i32::try_from(copies).unwrap_or(i32::MAX);
         self.copies = Some(self.copies.unwrap_or(copies).min(copies));
         self.is_urgent = true;
     }
 
-    /// The number of copies that renewals write to the claim.
+    /// Returns the number of copies that renewals write to the claim.
     pub(crate) fn copies(&self) -> Option<i32> {
         self.copies
     }
 
-    /// The numbers of its renewals.
+    /// Returns the renewal sequence.
     pub(crate) fn numbers(&self) -> &Numbers {
         &self.numbers
     }
 
-    /// Whether the claim has not shown yet that fewer acquisitions need it.
+    /// Returns whether a reduction of copies has not yet been observed on the claim.
     pub(crate) fn needs_less(&self) -> bool {
         self.copies.is_some_and(|copies| copies < self.copies_shown)
     }
 
-    /// Whether the holder has believed that it holds the claim.
+    /// Returns whether the lease has ever been valid.
     pub(crate) fn was_believed(&self) -> bool {
         self.believed.is_some()
     }
 
-    /// For how long the holder has believed.
+    /// Returns the time since the lease first became valid.
     pub(crate) fn held_for(&self, now: Stamp) -> Duration {
         let since = self.believed.map(|since| now.at_most_since(since));
         since.unwrap_or_default()
     }
 
-    /// Whether a former holder may still believe. While it may, this holder may neither believe nor release.
+    /// Returns whether a previous holder may still consider its lease valid. Until then, this
+    /// holder must neither use nor release the claim.
     pub(crate) fn former_may_believe(&self, now: Stamp) -> bool {
-        // Counts with the slower clock, so that this ends late and never early.
+        // Use the slower clock, so that the wait can be too long but never too short.
         self.quiet_since
             .is_some_and(|since| now.at_least_since(since) < self.duration)
     }
 
-    /// Marks the claim as lost, unless it was lost before.
+    /// Marks the claim as lost. The first cause wins.
     pub(crate) fn lose(&mut self, loss: Loss) {
         self.lost.get_or_insert(loss);
     }
 
-    /// How long until the next renewal is due.
+    /// Returns the time until the next renewal is due.
     pub(crate) fn due_in(&self, now: Stamp) -> Duration {
         if self.is_urgent {
             return Duration::ZERO;
@@ -247,10 +254,12 @@ impl ClaimLease {
         after.saturating_sub(now.at_most_since(since))
     }
 
-    /// How long until time alone ends the lease, or the wait for a former holder.
+    /// Returns the time until the lease expires or the wait for a previous holder is over,
+    /// whichever comes first.
     pub(crate) fn changes_in(&self, now: Stamp) -> Duration {
         let end = if self.unconfirmed {
-            self.duration.saturating_sub(now.at_most_since(self.seen))
+            self.duration
+                .saturating_sub(now.at_most_since(self.granted_at))
         } else {
             self.patience().saturating_sub(self.elapsed(now))
         };
@@ -261,20 +270,20 @@ impl ClaimLease {
         former_may_believe.map_or(end, |former_may_believe| former_may_believe.min(end))
     }
 
-    /// How long one try of a renewal may take.
+    /// Returns the timeout for one renewal attempt.
     pub(crate) fn try_timeout(&self) -> Duration {
         (self.duration / 6).min(TRY_MAX)
     }
 
-    /// Notes that a renewal is sent now, and returns its number.
+    /// Records that a renewal is being sent, and returns its sequence number.
     pub(crate) fn send(&mut self, now: Stamp) -> i64 {
         self.is_urgent = false;
-        // No other renewal is due until this one is answered or times out.
+        // No other renewal is due until this one completes or times out.
         self.next = (now, self.try_timeout());
         self.numbers.send(now)
     }
 
-    /// Notes that a try was refused, or not answered in time.
+    /// Records that an attempt was rejected or timed out.
     pub(crate) fn missed(&mut self, now: Stamp, roll: f64) {
         self.misses = self.misses.saturating_add(1);
         let pause = (self.duration / 30).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -286,15 +295,18 @@ impl ClaimLease {
         self.next = (now, pause.mul_f64(0.8 + 0.4 * unit(roll)));
     }
 
-    /// The server has refused this try. If the claim shows its number, a copy of this process has sent the same one.
+    /// Records that the server rejected this attempt. If its number later appears on the claim, a
+    /// clone of this process sent it.
     pub(crate) fn refused(&mut self, number: i64) {
         self.numbers.refuse(number);
     }
 
-    /// Notes a read of the claim, which was sent as this try. For a claim that lives as long as a pod, a read that
-    /// shows it Granted counts as a renewal: the claim was Granted when the read was sent, or later. If the controller
-    /// then takes the claim away while its holder may live, it frees the slots 1.05 leases after that at the earliest.
-    /// (An operator who releases slots by hand can free them earlier.)
+    /// Handles the result of a read that was sent in place of renewal `number`.
+    ///
+    /// For a pod-bound claim, a read that returns `Granted` counts as a renewal, because the claim
+    /// was granted at or after the time the read was sent. If the controller later revokes the
+    /// claim while its holder may be alive, it waits at least 1.05 leases before freeing the slots.
+    /// (An operator who releases slots manually can free them sooner.)
     pub(crate) fn looked(
         &mut self,
         number: i64,
@@ -309,18 +321,18 @@ impl ClaimLease {
         }
     }
 
-    /// The claim was deleted, or another claim has its name.
+    /// Records that the claim was deleted or replaced by another with the same name.
     pub(crate) fn vanished(&mut self) {
         self.lose(Loss::Gone);
     }
 
-    /// Notes a version of the claim that an answer or the watch has shown.
+    /// Applies a version of the claim from a response or the watch.
     pub(crate) fn seen(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, roll: f64) {
         let allowed = claim.status.allowed_copies;
         let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
         self.allowed = self.allowed.min(allowed.unwrap_or(u32::MAX));
         self.copies_shown = self.copies_shown.min(claim.spec.copies.unwrap_or(1));
-        // A copy of this process, in a machine that was copied, has our session too.
+        // A clone of this process, in a cloned machine, has the same session.
         if claim.spec.session != session || !self.numbers.show(claim.spec.renew.seq) {
             self.lose(Loss::Adopted);
         } else if claim.status.phase == ClaimPhase::Revoked {
@@ -334,12 +346,15 @@ impl ClaimLease {
         } else if claim.status.phase == ClaimPhase::Granted {
             self.acknowledge(claim.spec.renew.seq, now, roll);
         } else if claim.status.phase.is_final() {
-            self.lose(Loss::Revoked(format!("it is {:?}", claim.status.phase)));
+            self.lose(Loss::Revoked(format!(
+                "the claim is {:?}",
+                claim.status.phase
+            )));
         }
     }
 
     fn acknowledge(&mut self, seq: i64, now: Stamp, roll: f64) {
-        // An answer that comes too late does not bring a lost claim back.
+        // A late response must not revive an expired lease.
         self.belief(now);
         if self.lost.is_some() || seq <= self.acknowledged {
             return;
@@ -358,13 +373,14 @@ impl ClaimLease {
         now.at_most_since(self.since)
     }
 
-    /// For how long after an acknowledged write was sent the holder may believe.
+    /// Returns how long the holder may treat the lease as valid, measured from when the last
+    /// acknowledged write was sent.
     fn patience(&self) -> Duration {
         let guard = (self.duration / 10).max(GUARD_MIN);
         self.duration.saturating_sub(guard)
     }
 
-    /// A third of the lease, plus or minus up to a tenth of that.
+    /// Returns the renewal interval: a third of the lease, with up to 10% jitter.
     fn interval(&self, roll: f64) -> Duration {
         (self.duration / 3).mul_f64(0.9 + 0.2 * unit(roll))
     }

@@ -4,7 +4,7 @@ use sluice_api::claim::{Renewal, SlotClaimSpec, SlotClaimStatus};
 const LEASE: u64 = 20;
 const SESSION: &str = "ours";
 
-/// Both clocks after this many seconds.
+/// Returns the reading of both clocks after this many seconds.
 fn at(seconds: u64) -> Stamp {
     clocks(seconds, 1_000_000 + seconds)
 }
@@ -48,7 +48,7 @@ fn a_quick_grant_is_held_immediately_and_its_lease_counts_from_the_create() {
     let mut lease = created(8);
     assert_eq!(lease.belief(at(8)), Some(Belief::Held));
     assert_eq!(lease.belief(at(14)), Some(Belief::Held));
-    // Three quarters of the lease have passed without an answer.
+    // Three quarters of the lease have passed without a renewal.
     assert_eq!(lease.belief(at(15)), Some(Belief::Suspect));
     assert_eq!(lease.belief(at(17)), Some(Belief::Suspect));
     // The safety margin is two seconds.
@@ -71,7 +71,7 @@ fn a_late_grant_is_renewed_before_it_is_held() {
     let mut lease = created(9);
     assert_eq!(lease.belief(at(9)), None);
     assert_eq!(lease.due_in(at(9)), Duration::ZERO);
-    // The claim is not lost, although the deadline that counts from the create has passed.
+    // The claim is not lost, although the deadline measured from the create has passed.
     assert_eq!(lease.belief(at(19)), None);
     let seq = lease.send(at(19));
     assert!(lease.due_in(at(19)) > Duration::ZERO);
@@ -129,7 +129,8 @@ fn two_failed_renewals_make_a_holder_suspect_until_an_answer_comes() {
     assert!(lease.due_in(at(9)) <= Duration::from_secs(1));
     let third = lease.send(at(10));
     assert_eq!((second, third), (2, 3));
-    // The answer to the second try comes late, by the watch. The lease counts from when the second try was sent.
+    // The watch belatedly confirms the second attempt. The lease is measured from when that attempt
+    // was sent.
     acknowledge(&mut lease, second, 11);
     assert_eq!(lease.belief(at(11)), Some(Belief::Held));
     assert_eq!(lease.belief(at(26)), Some(Belief::Lost));
@@ -228,11 +229,11 @@ fn everything_that_makes_a_holder_lose_its_claim() {
 enum Step {
     Pass(u64),
     Send,
-    /// The newest try, and all before it, were refused or not answered.
+    /// The newest attempt and all earlier ones were rejected or timed out.
     Miss,
-    /// The newest try is acknowledged.
+    /// The newest attempt is acknowledged.
     Newest,
-    /// The oldest try is acknowledged.
+    /// The oldest attempt is acknowledged.
     Oldest,
     Revoke,
 }
@@ -247,16 +248,16 @@ const STEPS: [Step; 7] = [
     Step::Revoke,
 ];
 
-/// Second at which the claim of a history is seen Granted.
+/// The second at which each history observes the grant.
 const SEEN: u64 = 3;
 
-/// A second, simpler implementation of the rules, to compare the state machine with.
+/// A simple reference model of the rules, to compare the state machine against.
 #[derive(Clone)]
 struct Account {
     now: u64,
-    /// When each write was sent. Number 0 is the create or the takeover.
+    /// When each write was sent. Index 0 is the create or the takeover.
     sent: Vec<u64>,
-    /// Highest number of a write that was acknowledged in time.
+    /// The highest sequence number that was acknowledged in time.
     acknowledged: usize,
     unconfirmed: bool,
     quiet_until: u64,
@@ -264,7 +265,7 @@ struct Account {
 }
 
 impl Account {
-    /// Whether the lease has expired by now.
+    /// Returns whether the lease has expired.
     fn is_over(&self) -> bool {
         let deadline = match self.unconfirmed {
             true => SEEN + LEASE,
@@ -273,7 +274,7 @@ impl Account {
         self.now >= deadline
     }
 
-    /// Whether the rules allow the holder to believe now.
+    /// Returns whether the lease is valid now.
     fn may_believe(&self) -> bool {
         !self.lost && !self.unconfirmed && self.now >= self.quiet_until
     }
@@ -336,7 +337,7 @@ fn walk(lease: &ClaimLease, account: &Account, depth: usize, count: &mut usize) 
 
 #[test]
 fn of_two_copies_of_a_process_one_loses_the_claim() {
-    // Both numbers are the same, and the server refuses the second renewal.
+    // Both clones send the same number, and the server rejects the second renewal.
     let (mut one, mut other) = (created(1), created(1));
     let (first, second) = (one.send(at(6)), other.send(at(6)));
     other.refused(second);

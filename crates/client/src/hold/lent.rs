@@ -1,8 +1,9 @@
-//! A guard without a background task. Dropping it gives the slots back on the caller's thread.
+//! Inline guards: guards with no background task, which release their slots on the thread that
+//! drops them.
 //!
-//! There are two kinds: guards of a store in the same process, and guards that use a kept claim one after the other
-//! (`crates/client/src/reuse`). Locks are always taken in this order: first the guard, then the claim that it uses.
-//! Tested by `tests/embedded.rs` and `tests/it/sdk/reuse.rs`.
+//! They are used for in-process stores, and for acquisitions that borrow a pooled claim
+//! (`crates/client/src/reuse`). Lock order: first the guard, then its backing claim. Tested by
+//! `tests/embedded.rs` and `tests/it/sdk/reuse.rs`.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -11,37 +12,37 @@ use super::{EventKind, Events, Hold, Intent};
 use crate::data::{Loss, ReleaseError, Stamp, Token};
 use crate::store::{DirectId, Holder, Store};
 
-/// Carries out what is to be done with the slots when their guard has ended. It is called once, and without a lock on the
-/// guard's state.
+/// A callback that applies the final [`Intent`] to the slots. It is called once, without holding
+/// the guard's state lock.
 pub(super) struct End(Box<dyn FnOnce(Intent) + Send + Sync>);
 
-/// What a guard without a task holds.
+/// The state of a guard with no background task.
 pub(crate) struct Lent {
     pub(crate) under: Under,
-    /// What was asked for, as a text for people.
+    /// Human-readable description of the request.
     pub(crate) shown: String,
     pub(crate) since: Stamp,
     pub(crate) events: Arc<Events>,
 }
 
-/// The claim behind a guard.
+/// The claim that backs an inline guard.
 #[derive(Clone, Debug)]
 pub(crate) enum Under {
-    /// A claim of a store in the same process.
+    /// A claim in an in-process store.
     Store(DirectId, Arc<dyn Store>),
-    /// A claim that the program keeps for reuse.
+    /// A pooled claim.
     Claim {
         hold: Arc<Hold>,
-        /// Number of the copy that the guard uses.
+        /// Index of the copy that the guard uses.
         place: usize,
-        /// How many uses of the claim are left after this one. The claim has the tokens of its last use; earlier uses have
-        /// lower ones.
+        /// The number of uses left after this one. The claim stores the tokens for its last use, so
+        /// this is subtracted from them.
         later: u32,
     },
 }
 
 impl Lent {
-    /// The kept claim that it uses, if any.
+    /// Returns the backing pooled claim, if any.
     pub(super) fn claim(&self) -> Option<&Arc<Hold>> {
         match &self.under {
             Under::Store(..) => None,
@@ -75,15 +76,16 @@ impl Lent {
 
 impl fmt::Debug for Lent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lent")
-            .field("under", &self.under)
-            .field("shown", &self.shown)
+        f.debug_struct("InlineGuard")
+            .field("backing", &self.under)
+            .field("description", &self.shown)
             .finish_non_exhaustive()
     }
 }
 
 impl Hold {
-    /// The slots are held from now on. When the guard has ended, `end` carries out what is to be done with them.
+    /// Marks the slots as held through an inline guard. `on_release` is called with the final
+    /// intent when the guard is gone.
     pub(crate) fn begin_lent(
         self: &Arc<Self>,
         lent: Lent,
@@ -101,27 +103,27 @@ impl Hold {
             state.intent.value
         };
         if intent != Intent::Keep {
-            // The client was closed meanwhile.
+            // The client was closed in the meantime.
             self.end_lent(intent);
         }
-        // The claim may have been lost before this guard was entered as its user.
+        // The claim may have been lost before this guard was registered as a user.
         if let Some(loss) = claim.and_then(|claim| claim.loss()) {
             self.lost(loss);
         }
     }
 
-    /// The kept claim that it uses, if any.
+    /// Returns the backing pooled claim, if any.
     pub(super) fn claim_used(&self) -> Option<Arc<Self>> {
         self.state().lent.as_ref()?.claim().cloned()
     }
 
-    /// For a kept claim: whether an acquisition uses it now.
+    /// Returns whether any acquisition is using this pooled claim.
     pub(crate) fn is_in_use(&self) -> bool {
         let state = self.state();
         state.users.iter().any(|user| user.strong_count() > 0)
     }
 
-    /// Sets the guard that uses this copy of the claim from now on.
+    /// Records which guard is using this copy of the claim.
     fn set_user(&self, place: usize, user: Weak<Self>) {
         let users = &mut self.state().users;
         if users.len() <= place {
@@ -132,7 +134,7 @@ impl Hold {
         }
     }
 
-    /// Carries out the intent.
+    /// Applies the final intent of an inline guard.
     pub(super) fn end_lent(&self, intent: Intent) {
         let (lent, end, is_lost) = {
             let mut state = self.state();
@@ -161,7 +163,7 @@ impl Hold {
 
 impl fmt::Debug for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("End")
+        f.write_str("OnRelease")
     }
 }
 

@@ -1,16 +1,16 @@
-//! State that a guard shares with its task on the I/O thread: the lease, what to do with the claim, and how it ended.
+//! The state that a guard shares with its task on the I/O thread: the lease, the guard's intent,
+//! and the final result.
 //!
-//! At every check, the guard compares the lease with the clock. So it notices in time that the lease is over, even if the
-//! I/O thread does not run. The task changes the lease. Neither waits for the other. Guards without a task of their own are
-//! in `lent`.
+//! The task updates the lease, and the guard compares it with the clock on every check. Neither
+//! waits for the other, so the guard detects expiry on time even if the I/O thread is stalled.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `lease` | whether a holder may still believe that it holds: a pure state machine over the times it is given |
-//! | `lent` | guards without a task |
-//! | `successor` | an acquisition that takes over the claim of another one |
-//! | `tracker` | the acquisitions of a scope |
-//! | `events` | what programs learn: acquired, released, timed out, lost |
+//! | `lease` | pure state machine that decides whether the lease is valid |
+//! | `inline_guard` | guards with no background task |
+//! | `successor` | takeover of a claim by another acquisition of the same client |
+//! | `scope_tracker` | the acquisitions made in a scope |
+//! | `events` | acquired, released, timed-out and lost events |
 
 mod events;
 mod lease;
@@ -35,21 +35,21 @@ pub(crate) use lent::{Lent, Under};
 pub(crate) use successor::Successor;
 pub(crate) use tracker::Tracker;
 
-/// What to do with an acquisition.
+/// What the guard wants done with its claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Intent {
-    /// Acquire the slots, or keep them.
+    /// Acquire the slots, or keep holding them.
     #[default]
     Keep,
     /// Release the slots, or stop waiting for them.
     Release,
-    /// Leave the claim as it is, without renewals.
+    /// Stop renewing the claim, but do not release it.
     Detach,
-    /// Leave the claim to the acquisition that has taken it over.
+    /// Leave the claim to the acquisition that is taking it over.
     Yield,
 }
 
-/// A value whose changes can be watched. The channel is created when it is first needed, which is rare.
+/// A watchable value. The channel is allocated lazily, because most values are never watched.
 #[derive(Debug, Default)]
 struct LazyWatch<T> {
     value: T,
@@ -73,57 +73,58 @@ impl<T: Clone> LazyWatch<T> {
     }
 }
 
-/// What was granted.
+/// The details of a grant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Grant {
     pub(crate) tokens: Vec<Token>,
-    /// The tokens by which the limits and locks know the claim: the highest ones of its grant.
+    /// The tokens recorded for the claim in its limits and locks, which are the highest of the
+    /// granted range.
     pub(crate) known_by: Vec<i64>,
-    /// How many acquisitions may use it in all.
+    /// The total number of acquisitions that may use the claim.
     pub(crate) uses: u32,
-    /// How many acquisitions may use it at the same time.
+    /// The number of acquisitions that may use the claim concurrently.
     pub(crate) copies: u32,
-    /// How its slots come back with time, if it is a part of a rate limit.
+    /// The refill rate, if the claim is an allotment of a rate limit.
     pub(crate) comes_back: Option<Decay>,
-    /// Limits and locks that were asked for and do not exist, if the request ignores that.
+    /// Requested limits and locks that do not exist, if the request ignores missing ones.
     pub(crate) missing: Vec<Wanted>,
     /// When the I/O thread notified the caller; `None` if the caller did not have to wait.
     pub(crate) notified_at: Option<Stamp>,
 }
 
-/// What is known of an acquisition.
+/// The mutable state of a [`Hold`].
 #[derive(Debug, Default)]
 struct State {
     uid: String,
     lease: Option<ClaimLease>,
     grant: Grant,
-    /// The guard has ended: it holds nothing from then on.
+    /// Whether the guard is gone, after which it holds nothing.
     stopped: bool,
     acquired_event: u64,
-    /// Set if the acquisition has no task of its own.
+    /// Set if the acquisition has no background task.
     lent: Option<Arc<Lent>>,
-    /// Ends a guard without a task, until it is called.
+    /// The release callback of an inline guard, until it is called.
     end: Option<End>,
-    /// For a kept claim: the acquisitions that use it now, by the number of their copy.
+    /// For a pooled claim, the acquisitions using it, indexed by copy.
     users: Vec<Weak<Hold>>,
     intent: LazyWatch<Intent>,
-    /// The program has given up the guard, or never had it.
+    /// Whether the application has given up the guard, or never received it.
     left: LazyWatch<bool>,
-    /// Acquisitions of this client that wait for this one to end, and then take its claim over.
+    /// The number of acquisitions by this client that are waiting to take over the claim.
     successors: usize,
     lost: LazyWatch<Option<Loss>>,
     ended: LazyWatch<Option<Result<(), ReleaseError>>>,
 }
 
-/// One acquisition, from its begin to its end.
+/// The shared state of one acquisition.
 #[derive(Debug)]
 pub(crate) struct Hold {
     clock: Arc<dyn Clock>,
-    /// Name of its claim, once it has one.
+    /// The claim name, once it is known.
     name: OnceLock<Arc<str>>,
-    /// It has a claim of its own.
+    /// Whether the acquisition has a dedicated claim.
     is_own: bool,
-    /// The claim is kept for reuse by several acquisitions.
+    /// Whether the claim is pooled for reuse by several acquisitions.
     is_kept: bool,
     state: Mutex<State>,
 }
@@ -136,7 +137,8 @@ impl Hold {
         }
     }
 
-    /// The state of an acquisition with a dedicated claim, whose name is set later by [`Hold::set_name`].
+    /// Creates the state for an acquisition with a dedicated claim, to be named later by
+    /// [`Hold::set_name`].
     pub(crate) fn named_later(clock: Arc<dyn Clock>) -> Self {
         Self {
             is_own: true,
@@ -144,7 +146,7 @@ impl Hold {
         }
     }
 
-    /// The state of an acquisition without a claim of its own.
+    /// Creates the state for an acquisition without a dedicated claim.
     pub(crate) fn unnamed(clock: Arc<dyn Clock>) -> Self {
         Self {
             clock,
@@ -155,7 +157,7 @@ impl Hold {
         }
     }
 
-    /// Marks the claim as kept for reuse.
+    /// Marks the claim as pooled.
     pub(crate) fn kept(self) -> Self {
         Self {
             is_kept: true,
@@ -163,13 +165,13 @@ impl Hold {
         }
     }
 
-    /// Whether it holds the slots of a claim that no other acquisition uses.
+    /// Returns whether the slots are held through a claim that no other acquisition uses.
     pub(crate) fn holds_alone(&self) -> bool {
         let holds = || matches!(self.belief(), Some(Belief::Held | Belief::Suspect));
         self.is_own && !self.is_kept && holds()
     }
 
-    /// Whether the claim is kept for reuse.
+    /// Returns whether the claim is pooled.
     pub(crate) fn is_kept(&self) -> bool {
         self.is_kept
     }
@@ -178,18 +180,19 @@ impl Hold {
         locked(&self.state)
     }
 
-    /// Time by the client's clock.
+    /// Returns the current time on the client's clock.
     pub(crate) fn now(&self) -> Stamp {
         self.clock.now()
     }
 
-    /// Whether the acquisition still waits for its grant.
+    /// Returns whether the acquisition is still waiting for its grant.
     pub(crate) fn waits(&self) -> bool {
         let state = self.state();
         !state.stopped && state.lease.is_none() && state.lent.is_none()
     }
 
-    /// Whether the slots are held now. `None` before they are granted, and once the guard has ended.
+    /// Returns the state of the lease, or `None` before the slots are held and after the guard is
+    /// gone.
     pub(crate) fn belief(&self) -> Option<Belief> {
         let mut state = self.state();
         if state.stopped {
@@ -201,7 +204,7 @@ impl Hold {
         if let Some(lent) = &state.lent {
             let claim = lent.claim().cloned();
             drop(state);
-            // When the kept claim is lost, its `belief` tells this guard too.
+            // If the pooled claim has been lost, this call also notifies this guard.
             return claim.map_or(Some(Belief::Held), |claim| claim.belief());
         }
         let now = self.now();
@@ -214,13 +217,13 @@ impl Hold {
         belief
     }
 
-    /// How the slots were lost, if they are lost by now.
+    /// Checks the lease and returns how the slots were lost, if they were.
     pub(crate) fn loss(&self) -> Option<Loss> {
         self.belief();
         self.state().lost.value.clone()
     }
 
-    /// Receives the loss.
+    /// Subscribes to the loss of the slots.
     pub(crate) fn losses(&self) -> watch::Receiver<Option<Loss>> {
         self.state().lost.watch()
     }
@@ -250,22 +253,22 @@ impl Hold {
         first
     }
 
-    /// Sets the UID of its claim.
+    /// Sets the claim's UID.
     pub(crate) fn set_uid(&self, uid: &str) {
         uid.clone_into(&mut self.state().uid);
     }
 
-    /// Sets the name of its claim. Only the first call has an effect.
+    /// Sets the claim's name. Only the first call has an effect.
     pub(crate) fn set_name(&self, name: &str) {
         self.name.get_or_init(|| name.into());
     }
 
-    /// Name of its claim.
+    /// Returns the claim's name.
     pub(crate) fn name(&self) -> &str {
         self.name.get().map_or("", |name| name)
     }
 
-    /// UID of its claim; empty before it has one.
+    /// Returns the claim's UID, which is empty until the claim exists.
     pub(crate) fn uid(&self) -> String {
         let state = self.state();
         match &state.lent {
@@ -274,12 +277,13 @@ impl Hold {
         }
     }
 
-    /// Reads or changes what was granted.
+    /// Calls `f` with the grant.
     pub(crate) fn grant<T>(&self, work: impl FnOnce(&mut Grant) -> T) -> T {
         work(&mut self.state().grant)
     }
 
-    /// Limits and locks that were asked for and do not exist, if the request ignores that.
+    /// Returns the requested limits and locks that do not exist, if the request ignores missing
+    /// ones.
     pub(crate) fn missing(&self) -> Vec<Wanted> {
         match self.claim_used() {
             Some(claim) => claim.missing(),
@@ -287,22 +291,23 @@ impl Hold {
         }
     }
 
-    /// How many acquisitions the controller lets use the claim at the same time.
+    /// Returns the number of concurrent uses that the controller allows.
     pub(crate) fn allowed(&self) -> u32 {
         self.lease(|lease, _| lease.allowed()).unwrap_or(u32::MAX)
     }
 
-    /// Whether the controller asks for the whole claim.
+    /// Returns whether the controller has recalled the entire claim.
     pub(crate) fn is_recalled(&self) -> bool {
         self.allowed() == 0
     }
 
-    /// Reads or changes the lease, which is `None` until the claim is granted.
+    /// Calls `f` with the lease, which is `None` until the claim is granted.
     pub(crate) fn with_lease<T>(&self, work: impl FnOnce(&mut Option<ClaimLease>) -> T) -> T {
         work(&mut self.state().lease)
     }
 
-    /// Works on the lease, if there is one. For an acquisition that uses a kept claim, this is the claim's lease.
+    /// Calls `f` with the lease, if there is one. An acquisition that borrows a pooled claim uses
+    /// that claim's lease.
     pub(crate) fn lease<T>(&self, work: impl FnOnce(&mut ClaimLease, Stamp) -> T) -> Option<T> {
         if let Some(claim) = self.claim_used() {
             return claim.lease(work);
@@ -311,7 +316,7 @@ impl Hold {
         self.state().lease.as_mut().map(|lease| work(lease, now))
     }
 
-    /// Fencing tokens of the granted slots.
+    /// Returns the fencing tokens of the granted slots.
     pub(crate) fn tokens(&self) -> Vec<Token> {
         let state = self.state();
         match state.lent.clone() {
@@ -323,23 +328,24 @@ impl Hold {
         }
     }
 
-    /// Number of the event that reported the acquisition; 0 if there was none.
+    /// Returns the ID of the `Acquired` event, or 0 if none was emitted.
     pub(crate) fn acquired_event(&self) -> u64 {
         self.state().acquired_event
     }
 
-    /// Remembers the number of the event that reported the acquisition.
+    /// Records the ID of the `Acquired` event.
     pub(crate) fn set_acquired_event(&self, id: u64) {
         self.state().acquired_event = id;
     }
 
-    /// How long the slots were held.
+    /// Returns how long the slots have been held.
     pub(crate) fn held_for(&self) -> Duration {
         self.lease(|lease, now| lease.held_for(now))
             .unwrap_or_default()
     }
 
-    /// Ends the guard: it holds nothing from here on, and its task carries out the intent. The first intent counts.
+    /// Sets the guard's final intent for its task to apply. The guard holds nothing from now on.
+    /// The first intent wins.
     pub(crate) fn intend(&self, intent: Intent) {
         let (first, is_lent) = {
             let mut state = self.state();
@@ -360,23 +366,23 @@ impl Hold {
         }
     }
 
-    /// Marks the slots as lost and releases them, even if the program still has the guard.
+    /// Marks the slots as lost and releases them, even if the application still has the guard.
     pub(crate) fn lose_and_release(&self, loss: Loss) {
         self.tell_lost(loss);
         self.intend(Intent::Release);
     }
 
-    /// What to do with the acquisition.
+    /// Returns the current intent.
     pub(crate) fn intent(&self) -> Intent {
         self.state().intent.value
     }
 
-    /// Receives changes of the intent.
+    /// Subscribes to changes of the intent.
     pub(crate) fn intents(&self) -> watch::Receiver<Intent> {
         self.state().intent.watch()
     }
 
-    /// Records how the acquisition ended. Its task does nothing more for it.
+    /// Records the final result of the acquisition. Only the first call has an effect.
     pub(crate) fn end(&self, result: Result<(), ReleaseError>) {
         let mut state = self.state();
         if state.ended.value.is_none() {
@@ -384,7 +390,8 @@ impl Hold {
         }
     }
 
-    /// Waits for the end of the acquisition. If it used a kept claim that is being released, waits for that release too.
+    /// Waits for the acquisition to finish. If it borrowed a pooled claim that is being released,
+    /// waits for that release too.
     pub(crate) async fn ended(&self) -> Result<(), ReleaseError> {
         let mut ended = self.state().ended.watch();
         let result = match ended.wait_for(Option::is_some).await {

@@ -1,8 +1,8 @@
-//! An acquisition that waits until the former one of the same id has ended, and then takes its claim over.
+//! Takeover of a claim by a later acquisition with the same ID in the same client.
 //!
-//! The program of the former guard learns at once that it has lost its slots. Its task goes on to renew the claim until the program
-//! has given up the guard, or for one lease: after that time, a former holder in another process would have stopped too. Tested by
-//! `tests/sdk_bodies/acquiring.rs`.
+//! The previous guard reports a loss immediately. Its task keeps renewing the claim until the
+//! application drops that guard, or for at most one lease, by which time a holder in another
+//! process would have stopped too. Tested by `tests/sdk_shared/acquiring.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use std::time::Duration;
 use super::{Hold, Intent};
 use crate::data::Loss;
 
-/// Waits for the end of another acquisition. If this is dropped before that, the other one releases its claim itself.
+/// A pending takeover. If it is dropped before the previous acquisition finishes, that acquisition
+/// releases its claim as usual.
 pub(crate) struct Successor {
     former: Arc<Hold>,
 }
 
 impl Successor {
-    /// Tells the program of the former guard that its slots are lost.
+    /// Starts a takeover, and notifies the previous guard that its slots are lost.
     pub(crate) fn of(former: &Arc<Hold>) -> Self {
         {
             let successors = &mut former.state().successors;
@@ -28,14 +29,15 @@ impl Successor {
         }
     }
 
-    /// Waits until the former program does not use the slots any more. Its task then leaves the claim as it is.
+    /// Waits until the previous holder has stopped using the slots, then makes its task yield the
+    /// claim.
     pub(crate) async fn former_left(&self) {
         let lease = self
             .former
             .lease(|lease, _| lease.was_believed().then(|| lease.duration()));
         let mut left = self.former.state().left.watch();
         let is_left = left.wait_for(|left| *left);
-        // An acquisition that still waits has no guard yet.
+        // An acquisition that is still waiting has no guard, so its timeout is zero.
         let _ = tokio::time::timeout(lease.flatten().unwrap_or(Duration::ZERO), is_left).await;
         self.former.intend(Intent::Yield);
     }

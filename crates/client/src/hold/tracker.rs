@@ -1,11 +1,12 @@
-//! The acquisitions of a scope, which are released when it ends. Tested by `tests/sdk_bodies`.
+//! Tracks the acquisitions made in a scope, to release them when it exits. Tested by
+//! `tests/sdk_shared`.
 
 use std::sync::{Arc, Mutex, Weak};
 
 use super::{Hold, Intent};
 use crate::data::{Loss, locked};
 
-/// The acquisitions of a scope. Those that have ended are removed from time to time.
+/// The acquisitions of a scope. Finished ones are pruned before the vector grows.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker(Mutex<Vec<Weak<Hold>>>);
 
@@ -25,7 +26,7 @@ impl Tracker {
         taken.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Releases everything that is left. Guards that still exist are lost.
+    /// Releases all remaining acquisitions. Guards that are still alive report a loss.
     pub(crate) fn give_up(&self) -> Vec<Arc<Hold>> {
         let left = self.take();
         for hold in &left {
@@ -39,7 +40,7 @@ impl Tracker {
 
 impl Drop for Tracker {
     fn drop(&mut self) {
-        // For a scope that was dropped before its end.
+        // Covers a scope whose future was dropped.
         self.give_up();
     }
 }

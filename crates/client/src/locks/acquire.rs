@@ -1,4 +1,5 @@
-//! Acquires a lock once for each holder, even if several of its threads and processes ask for it.
+//! Idempotent lock acquisition: a holder acquires a lock once, even if several of its threads or
+//! processes request it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};
 use crate::store::StoreError;
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 
-/// Pause between two tries while the same holder waits for the lock in another process.
+/// Retry interval while the same holder is waiting for the lock in another process.
 const ELSEWHERE_EVERY: Duration = Duration::from_millis(250);
 
 impl Locks {
@@ -26,7 +27,7 @@ impl Locks {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let left = || deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let entry = self.entry(&pair.id);
-        // Another thread of this holder may be acquiring it.
+        // Another thread may be acquiring the lock for the same holder.
         let guard = match left() {
             None => Some(entry.lock().await),
             Some(left) if left.is_zero() => entry.try_lock().ok(),
@@ -42,13 +43,14 @@ impl Locks {
             return Ok(false);
         };
         if guard.as_ref().is_some_and(|it| it.slots.check().is_ok()) {
-            // Another process of this holder may have released the lock just now. Without an answer, the lease decides.
+            // Another process may just have released the lock for this holder. If the read fails,
+            // trust the lease.
             let known = self.granted(pair).await;
             if !matches!(known, Ok(None)) {
                 return Ok(true);
             }
         }
-        // A lost guard is dropped before the lock is asked for again.
+        // Drop a lost guard before requesting the lock again.
         *guard = None;
         loop {
             if self.is_held_elsewhere(pair).await? {
@@ -64,7 +66,8 @@ impl Locks {
                 }
                 Err(AcquireError::Timeout { .. }) => return Ok(false),
                 Err(AcquireError::Missing { .. }) if self.create(pair).await? => {}
-                // The same holder waits for the lock in another process, with other timeouts.
+                // The same holder is waiting for the lock in another process, with different
+                // timeouts.
                 Err(AcquireError::IdConflict { .. }) => {
                     if left().is_some_and(|left| left.is_zero()) {
                         return Ok(false);
@@ -76,14 +79,14 @@ impl Locks {
         }
     }
 
-    /// Asks for the lock.
+    /// Requests the lock.
     async fn ask(
         &self,
         pair: &Pair<'_>,
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<Slots, AcquireError> {
-        // The lock belongs to this process, and not to its pod, so it ends with the process.
+        // Do not bind the claim to the pod: the lock must expire if this process exits.
         let request = self.client.request().no_pod();
         let mut request = request.lock(&pair.lock).id(&pair.id);
         request = request.holder(
@@ -93,7 +96,7 @@ impl Locks {
                 .collect::<String>(),
         );
         if let Some(hold) = hold {
-            // `watched` enforces the exact time.
+            // `spawn_watcher` enforces the exact duration.
             let seconds = whole_seconds(hold).unsigned_abs();
             request = request.max_hold(Duration::from_secs(seconds.into()));
         }
@@ -112,7 +115,7 @@ impl Locks {
         }
     }
 
-    /// Creates a missing lock, if there is a template. Returns whether to ask for the lock again.
+    /// Creates a missing lock if there is a template. Returns whether to request the lock again.
     async fn create(&self, pair: &Pair<'_>) -> Result<bool, LockError> {
         let Some(template) = &self.template else {
             return Ok(false);
@@ -128,8 +131,8 @@ impl Locks {
         }
     }
 
-    /// Keeps a guard until it is released or lost, or its hold time is over. The claim has the hold time too, in whole
-    /// seconds, in case this process ends before.
+    /// Spawns a task that drops the guard when the lock is lost or its hold timeout expires. The
+    /// claim also carries the timeout, in whole seconds, in case this process exits first.
     fn watched(&self, id: &str, slots: Slots, hold: Option<Duration>) -> Guard {
         let (watched, unwatched) = oneshot::channel();
         let (lost, uid) = (slots.lost(), slots.uid());
@@ -146,7 +149,7 @@ impl Locks {
             let Some(entry) = entry else { return };
             let mut guard = entry.lock().await;
             if guard.as_ref().is_some_and(|it| it.slots.uid() == uid) {
-                // The caller has set the hold time, so it knows that it no longer has the lock.
+                // No notification is needed, because the caller set the hold timeout.
                 *guard = None;
             }
         });
@@ -156,7 +159,7 @@ impl Locks {
         }
     }
 
-    /// Whether the same holder has the lock in another process.
+    /// Returns whether the same holder has the lock in another process.
     async fn is_held_elsewhere(&self, pair: &Pair<'_>) -> Result<bool, LockError> {
         Ok(self.granted(pair).await?.is_some())
     }

@@ -1,8 +1,10 @@
-//! Errors of a lock manager.
+//! Lock manager errors.
 
 use crate::data::{AcquireError, WouldDeadlock};
 
-/// Why a lock manager could not do what it was asked.
+/// An error returned by a [`LockManager`](crate::LockManager).
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -11,8 +13,8 @@ use crate::data::{AcquireError, WouldDeadlock};
 /// use sluice::client::{LockError, LockManager as _};
 ///
 /// match client.lock_manager().release("report", "run-7").await {
-///     Err(LockError::NotHolder { held_by: None, .. }) => println!("it is free"),
-///     Err(LockError::NotHolder { detail, .. }) => println!("it has not: {detail}"),
+///     Err(LockError::NotHolder { held_by: None, .. }) => println!("the lock is free"),
+///     Err(LockError::NotHolder { detail, .. }) => println!("not the holder: {detail}"),
 ///     other => other?,
 /// }
 /// # Ok(())
@@ -21,40 +23,41 @@ use crate::data::{AcquireError, WouldDeadlock};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// The lock is not held by that holder: nothing was changed.
+    /// The given holder does not hold the lock. Nothing was changed.
     #[error("lock {key} is not held by {holder}: {detail}")]
     NotHolder {
-        /// Key of the lock.
+        /// The key of the lock.
         key: String,
-        /// The holder that does not have the lock.
+        /// The holder that was passed to the call.
         holder: String,
-        /// What is known about it.
+        /// A human-readable explanation.
         detail: String,
-        /// Who holds it, as in `claim build-7`; `None` where it is free, or may not be read.
+        /// The current holder, such as `claim build-7`. `None` if the lock is free or could not be
+        /// read.
         held_by: Option<String>,
     },
-    /// A request was refused, or the server could not be reached.
+    /// The request was denied, or the server could not be reached.
     #[error("lock {key}: {error}")]
     Acquire {
-        /// Key of the lock.
+        /// The key of the lock.
         key: String,
-        /// Why.
+        /// The underlying error.
         error: AcquireError,
     },
-    /// Nothing is known of the lock: the server did not say.
-    #[error("lock {key} could not be looked at: {detail}")]
+    /// The state of the lock could not be determined.
+    #[error("failed to determine the state of lock {key}: {detail}")]
     Unknown {
-        /// Key of the lock.
+        /// The key of the lock.
         key: String,
-        /// What the server said instead.
+        /// The cause of the failure.
         detail: String,
     },
-    /// The call would have made a thread wait for itself.
+    /// The call was made on a client's I/O thread and would have deadlocked.
     #[error(transparent)]
     WouldDeadlock(#[from] WouldDeadlock),
 }
 
-/// Nothing is known of the lock of this key.
+/// Returns a [`LockError::Unknown`] for this key.
 pub(super) fn unknown(key: &str, detail: impl ToString) -> LockError {
     LockError::Unknown {
         key: key.to_owned(),

@@ -1,10 +1,10 @@
-//! Locks by key and holder, in the manner of Prefect's lock managers, without their faults.
+//! Locks identified by key and holder, modelled on Prefect's lock managers.
 //!
-//! A holder is a text: callers with the same text are the same holder, in this process or another. Each holder of a key has
-//! one claim. Its name is derived from the key and the holder, and no other pair has the same name (`pair`). The ledger
-//! decides who gets the lock, as for all claims, so there are never two holders at the same time. This module only keeps
-//! the guards of the locks that were acquired here (`acquire`, `release`). Tested in `tests/embedded.rs` and
-//! `tests/it/sdk`, with the same test bodies.
+//! A holder is a string, and callers that pass the same string are the same holder, even across
+//! processes. Each pair of key and holder maps to one uniquely named claim (`key_holder`). The
+//! ledger grants these claims like any others, which guarantees mutual exclusion; this module only
+//! stores the guards of the locks acquired through it (`acquire`, `release`). `tests/embedded.rs`
+//! and `tests/it/sdk` run the same tests against it.
 
 mod acquire;
 mod error;
@@ -30,11 +30,17 @@ pub use error::LockError;
 use error::unknown;
 use pair::Pair;
 
-/// How many seconds a lock may be unused before it is deleted, if it was created because it was missing. A template can set
-/// another time.
+/// Default idle time, in seconds, after which a lock created on demand is deleted. The template can
+/// override it.
 const IDLE_SECONDS: i32 = 3_600;
 
-/// Locks by key and holder.
+/// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
+/// managers.
+///
+/// Callers that pass the same holder name count as the same holder, even in different processes.
+/// [`Client::lock_manager`] returns an implementation.
+///
+/// # Examples
 ///
 /// ```
 /// use sluice::client::{Client, Limits, LockManager};
@@ -56,12 +62,16 @@ const IDLE_SECONDS: i32 = 3_600;
 /// ```
 #[async_trait]
 pub trait LockManager: fmt::Debug + Send + Sync {
-    /// Acquires a lock. False if that was not possible within `acquire_timeout` (`None`: waits without an end; zero: tries
-    /// once). The lock is released automatically after `hold_timeout` (`None`: never, as long as this process lives). If
-    /// this process ends before, the hold time is rounded up to whole seconds.
+    /// Acquires a lock. Returns `false` if it was not acquired within `acquire_timeout`.
     ///
-    /// If the holder has the lock already, this returns true. The lock is still held once and released once, and its hold
-    /// time does not change.
+    /// An `acquire_timeout` of `None` waits indefinitely, and zero tries once.
+    ///
+    /// The lock is released automatically after `hold_timeout`. With `None`, it is held until it is
+    /// released or this process exits. If the process exits before the timeout, the timeout is
+    /// rounded up to whole seconds.
+    ///
+    /// If `holder` already holds the lock, this returns `true` and leaves the hold timeout
+    /// unchanged. Acquisitions are not counted: a single release frees the lock.
     async fn acquire(
         &self,
         key: &str,
@@ -70,29 +80,34 @@ pub trait LockManager: fmt::Debug + Send + Sync {
         hold_timeout: Option<Duration>,
     ) -> Result<bool, LockError>;
 
-    /// Releases a lock. When this returns, the lock is free for others. If the holder does not have the lock, perhaps
-    /// because its hold time was over, this fails with [`LockError::NotHolder`] and changes nothing.
+    /// Releases a lock. When this returns, others can acquire it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`LockError::NotHolder`] and changes nothing if `holder` does not hold the lock, for
+    /// example because its hold timeout has expired.
     async fn release(&self, key: &str, holder: &str) -> Result<(), LockError>;
 
-    /// Whether the lock is held. A lock that does not exist is not held.
+    /// Returns whether the lock is held. A lock that does not exist is not held.
     async fn is_locked(&self, key: &str) -> Result<bool, LockError>;
 
-    /// Whether this holder has the lock.
+    /// Returns whether `holder` holds the lock.
     async fn is_lock_holder(&self, key: &str, holder: &str) -> Result<bool, LockError>;
 
-    /// Waits until the lock is free, or until its holder at the time of the call no longer has it. Does not acquire the
-    /// lock. False if that did not happen within `timeout`.
+    /// Waits until the lock is free or has changed hands, without acquiring it. Returns `false` if
+    /// `timeout` expires first.
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError>;
 }
 
-/// The [`LockManager`] of a client, for locks of a cluster or of this process. Clones share what they hold.
+/// The [`LockManager`] returned by [`Client::lock_manager`].
 ///
-/// If the key is a valid key of a lock (`report`, `team/schema`, `tag:etl`), it means that lock. Pods and other requests
-/// that name the lock are then excluded too. Any other text has a lock of its own, whose key is derived from the text; no
-/// two texts share a lock. A lock that does not exist is an error, unless [`Locks::create_missing`] says that it is to be
-/// created.
+/// A valid lock key (`report`, `team/schema`, `tag:etl`) refers to that lock, and so also excludes
+/// pods and other requests that name it. Any other string is hashed to a lock of its own. Acquiring
+/// a lock that does not exist is an error unless [`Locks::create_missing`] is enabled.
 ///
-/// Dropping the last clone releases all locks that are held through it.
+/// Clones share their held locks. Dropping the last clone releases them all.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -113,17 +128,17 @@ pub struct Locks {
     template: Option<LockSpec>,
 }
 
-/// The guard that one holder has for one key. The mutex is locked while an acquisition is under way.
+/// The guard for one key and holder. The mutex is locked while an acquisition is in progress.
 type Entry = AsyncMutex<Option<Guard>>;
 
 struct Guard {
     slots: Slots,
-    /// When this is dropped, the task ends that waits for the loss of the lock.
+    /// Dropping this stops the task that watches for the loss of the lock.
     _watched: oneshot::Sender<()>,
 }
 
 impl Client {
-    /// Locks by key and holder, for code that is written for Prefect's lock managers.
+    /// Returns a [`LockManager`], for code written against Prefect's lock managers.
     pub fn lock_manager(&self) -> Locks {
         Locks {
             client: self.clone(),
@@ -134,20 +149,24 @@ impl Client {
 }
 
 impl Locks {
-    /// Creates locks that do not exist, as they are acquired, under the caller's own rights. The controller deletes them when
-    /// they have not been used for the template's `idle_seconds`, by default an hour.
+    /// Creates missing locks from `template` when they are acquired, using the caller's
+    /// permissions.
+    ///
+    /// The controller deletes such a lock after it has been unused for the template's
+    /// `idle_seconds`, which defaults to one hour.
     pub fn create_missing(mut self, mut template: LockSpec) -> Self {
         template.idle_seconds.get_or_insert(IDLE_SECONDS);
         self.template = Some(template);
         self
     }
 
-    /// The client that this lock manager uses.
+    /// Returns the client that this lock manager uses.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The holder of the lock, as it was named when it acquired the lock; `None` if the lock is free.
+    /// Returns the name under which the lock's current holder acquired it, or `None` if the lock is
+    /// free.
     pub async fn holder(&self, key: &str) -> Result<Option<String>, LockError> {
         let held_by = self.held_by(key).await?;
         Ok(held_by.map(|it| match it.holder.is_empty() {
@@ -166,7 +185,7 @@ impl Locks {
         Arc::clone(entry)
     }
 
-    /// Forgets an entry that is not used any more.
+    /// Removes an entry if it is no longer in use.
     fn tidy(&self, id: &str, entry: Arc<Entry>) {
         let mut held = self.held();
         // One reference is in the table, and the other is `entry`.
@@ -176,7 +195,7 @@ impl Locks {
         }
     }
 
-    /// The claim of this holder, if it is granted.
+    /// Returns this holder's claim if it is granted.
     async fn granted(&self, pair: &Pair<'_>) -> Result<Option<ClaimVersion>, LockError> {
         let id = pair.id.clone();
         let found = self.sent(|store| async move { store.get(&id).await }).await;
@@ -184,13 +203,13 @@ impl Locks {
         Ok(found.filter(|claim| claim.status.phase == ClaimPhase::Granted && !claim.is_ending()))
     }
 
-    /// Sends a request on the client's I/O thread, because a caller that blocks has no runtime.
+    /// Runs a request on the client's I/O thread, because a blocking caller has no runtime.
     async fn sent<T, F>(&self, request: impl FnOnce(Arc<dyn Store>) -> F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, StoreError>> + Send + 'static,
     {
-        let ended = || StoreError::Unknown("the client's thread has ended".to_owned());
+        let ended = || StoreError::Unknown("the client's I/O thread has stopped".to_owned());
         let answer = self.client.engine().ask(request).await;
         answer.unwrap_or_else(|| Err(ended()))
     }
@@ -242,7 +261,7 @@ impl LockManager for Locks {
         match (own, self.granted(&pair).await) {
             (Some(false), _) => Ok(false),
             (_, Ok(claim)) => Ok(claim.is_some()),
-            // The server does not answer, and the lease has not run out, so the lock is still held.
+            // The read failed, but the lease has not expired, so the lock is still held.
             (Some(true), Err(_)) => Ok(true),
             (None, Err(error)) => Err(error),
         }

@@ -1,4 +1,4 @@
-//! A key and a holder: the lock that the key stands for, and the claim that belongs to this pair alone.
+//! Maps a key and a holder to a lock and a unique claim name.
 
 use sha2::{Digest as _, Sha256};
 
@@ -6,10 +6,10 @@ use super::LockError;
 use crate::data::AcquireError;
 use sluice_api::key::QualifiedKey;
 
-/// First segment of the locks that stand for a text which is no valid key of a lock.
+/// Prefix of the locks that represent strings that are not valid lock keys.
 const HASHED: &str = "sha256:";
 
-/// A key and a holder, with the lock and the claim that belong to them.
+/// A key and a holder, with the lock and claim name derived from them.
 pub(super) struct Pair<'a> {
     pub(super) key: &'a str,
     pub(super) holder: &'a str,
@@ -22,7 +22,7 @@ pub(super) struct Pair<'a> {
 impl<'a> Pair<'a> {
     pub(super) fn new(key: &'a str, holder: &'a str) -> Self {
         let lock = lock_of(key);
-        // The length of the first part keeps `a` and `bc` apart from `ab` and `c`.
+        // The length prefix distinguishes (`a`, `bc`) from (`ab`, `c`).
         let text = format!("{}:{lock}{holder}", lock.len());
         let id = format!("lock-{}", hash(&text));
         Self {
@@ -50,7 +50,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Key of the lock that a text stands for.
+/// Returns the lock key for an arbitrary string.
 pub(super) fn lock_of(key: &str) -> String {
     let is_lock = QualifiedKey::parse(key).is_ok_and(|parsed| {
         parsed.key.check_lock().is_ok() && !parsed.key.as_str().starts_with(HASHED)

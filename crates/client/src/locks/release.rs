@@ -1,4 +1,5 @@
-//! Releases a lock, also one that the same holder acquired in another process. Reads who has a lock.
+//! Releases locks, including those that the same holder acquired in another process, and queries
+//! their holders.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use super::{LockError, Locks};
 use crate::data::{Found, HeldBy, Loss, Wanted};
 use crate::store::{StoreError, why};
 
-/// How long a release waits until the lock is seen to be free.
+/// How long a release waits for the lock's status to reflect it.
 const FREED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Locks {
@@ -34,10 +35,10 @@ impl Locks {
         self.see_freed(pair, tokens).await
     }
 
-    /// Releases the lock that the same holder has in another process. Returns its tokens.
+    /// Releases a lock that the same holder acquired in another process, and returns its tokens.
     async fn release_elsewhere(&self, pair: &Pair<'_>) -> Result<Vec<i64>, LockError> {
         let Some(claim) = self.granted(pair).await? else {
-            return Err(self.not_holder(pair, "it holds nothing").await);
+            return Err(self.not_holder(pair, "it has no granted claim").await);
         };
         let at = claim.at();
         let released = self
@@ -46,23 +47,24 @@ impl Locks {
         match released {
             Ok(_) => Ok(claim.status.grants.iter().map(|it| it.token).collect()),
             Err(StoreError::NotFound(_)) => {
-                Err(self.not_holder(pair, "it holds nothing any more").await)
+                Err(self.not_holder(pair, "its claim no longer exists").await)
             }
             Err(error) => Err(unknown(pair.key, error)),
         }
     }
 
-    /// The error that this holder does not have the lock. It names the present holder, if that is known.
+    /// Returns a [`LockError::NotHolder`] that names the current holder, if known.
     async fn not_holder(&self, pair: &Pair<'_>, detail: &str) -> LockError {
         match self.held_by(pair.key).await.ok().flatten() {
-            Some(held_by) => {
-                pair.not_holder(&format!("{detail}; {held_by} has it"), Some(held_by.who))
-            }
+            Some(held_by) => pair.not_holder(
+                &format!("{detail}; the current holder is {held_by}"),
+                Some(held_by.who),
+            ),
             None => pair.not_holder(detail, None),
         }
     }
 
-    /// The holder of a lock, with its own name for itself if that can be read.
+    /// Returns the holder of a lock, including its description if that is readable.
     pub(super) async fn held_by(&self, key: &str) -> Result<Option<HeldBy>, LockError> {
         let found = self.look(key).await?;
         let Some(mut held_by) = found.holders.into_iter().next() else {
@@ -81,7 +83,7 @@ impl Locks {
         while Instant::now() < end {
             match self.look(pair.key).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
-                // A caller that is not allowed to read the lock cannot check more: its release was acknowledged.
+                // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
             }
             self.back_off().await;
@@ -99,14 +101,14 @@ impl Locks {
         match statuses.await.unwrap_or_default().pop() {
             Some(status) if status.missing => Ok(Found::default()),
             Some(status) => {
-                let hidden = "it may not be read, or the server does not answer";
+                let hidden = "permission denied, or the server is not responding";
                 status.found.ok_or_else(|| unknown(key, hidden))
             }
-            None => Err(unknown(key, "the server says nothing")),
+            None => Err(unknown(key, "the server returned no status")),
         }
     }
 }
 
 fn lost_words(loss: &Loss) -> String {
-    format!("it held it, and has lost it: {loss}")
+    format!("it lost the lock: {loss}")
 }

@@ -1,6 +1,7 @@
-//! The token bucket of one part of a rate limit, and the size of a part. No I/O.
+//! The token bucket of a rate allotment, and the choice of an allotment's size. No I/O.
 //!
-//! The bucket measures time by the slower of two clocks, so that a client never takes more than its part.
+//! The bucket measures time by the slower of two clocks, so that a client never exceeds its
+//! allotment.
 
 use std::time::Duration;
 
@@ -8,23 +9,27 @@ use sluice_api::Decay;
 
 use crate::data::Stamp;
 
-/// A limit with enough slots is divided into at most this many parts.
+/// A limit with enough slots is divided into at most this many allotments.
 const PARTS_OF_LIMIT: u32 = 64;
-/// A part has at most this fraction of the limit's slots.
+/// An allotment has at most the limit's slots divided by this.
 const LEAST_PARTS: u32 = 4;
-/// A part that is sized by [`REFILLS_TAKE_WITHIN_SECONDS`] has at most this fraction of the limit's slots.
+/// An allotment that is sized by [`REFILLS_TAKE_WITHIN_SECONDS`] has at most the limit's slots
+/// divided by this.
 const LEAST_TIMED_PARTS: u32 = 8;
-/// A part should refill one take in this time. Otherwise it would expire as idle between two takes.
+/// An allotment should refill one take in this time. Otherwise it would expire as idle between two
+/// takes.
 const REFILLS_TAKE_WITHIN_SECONDS: u64 = 2;
-/// A limit that refills fewer slots per second has no parts, because a claim for each take is cheap enough.
+/// A limit that refills fewer slots per second has no allotments, because a claim for each take is
+/// cheap enough.
 const LEAST_RATE: u64 = 5;
-/// The controller rounds a part's refill down to whole slots per period. That may cost at most this fraction of it.
+/// The controller rounds an allotment's refill down to whole slots per period. The loss must not
+/// exceed the refill divided by this.
 const ROUNDING_LOSS_MAX: u64 = 10;
 /// A bucket starts a new measurement after this time, so that a clock adjustment has only a short effect.
 const COUNTS_FROM: Duration = Duration::from_secs(1);
 
-/// The free slots of a part. Amounts are in *units*: a slot has one unit per nanosecond of the refill period, so that
-/// no fraction is lost.
+/// The free slots of an allotment. Amounts are in *units*: a slot has one unit per nanosecond of
+/// the refill period, so that no fraction is lost.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bucket {
     units_per_slot: u128,
@@ -36,7 +41,8 @@ pub(super) struct Bucket {
     since: Stamp,
 }
 
-/// Returns the number of slots of a part that serves takes of this size, or `None` if there is no such part.
+/// Returns the size in slots of an allotment that serves takes of this size, or `None` if there is
+/// no suitable size.
 pub(super) fn part_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
     let refill = u64::try_from(decay.slots).ok()?;
     let seconds = u64::try_from(decay.per_seconds).ok()?;

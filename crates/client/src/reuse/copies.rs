@@ -1,7 +1,8 @@
-//! The copies of one claim: each serves one acquisition at a time.
+//! The copies of a pooled claim, each of which serves one acquisition at a time.
 //!
-//! All copies share the lease of the claim and its fencing tokens. A copy that is dropped is given back: the claim then says that
-//! fewer acquisitions need it, and it is released with its last copy. Tested by `tests/it/sdk/reuse.rs`.
+//! All copies share the claim's lease and fencing tokens. Dropping a copy releases it by reducing
+//! the claim's copy count, and dropping the last one releases the claim. Tested by
+//! `tests/it/sdk/reuse.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,30 +11,30 @@ use crate::claim::Slots;
 use crate::data::Belief;
 use crate::hold::Hold;
 
-/// One copy of what a claim was granted, which this program keeps.
+/// One copy of a pooled claim.
 #[derive(Debug)]
 pub(crate) struct ReusedClaim {
     pool: Arc<str>,
     claim: Arc<Shared>,
-    /// Its number among the copies.
+    /// The index of this copy.
     place: usize,
 }
 
-/// What the copies of a claim have in common.
+/// The state shared by all copies of a claim.
 #[derive(Debug)]
 struct Shared {
     hold: Arc<Hold>,
     uid: String,
-    /// The guard of the claim, which is released when this is dropped.
+    /// The claim's guard. Dropping it releases the claim.
     slots: Slots,
-    /// How many acquisitions have used it.
+    /// The number of acquisitions that have used the claim.
     used: AtomicU32,
-    /// Copies that this program still has.
+    /// The number of copies that this client still has.
     copies: AtomicU32,
 }
 
 impl ReusedClaim {
-    /// All copies of a claim that was granted.
+    /// Splits a granted claim into its copies.
     pub(super) fn all_of(pool: &Arc<str>, hold: Arc<Hold>, slots: Slots) -> Vec<Self> {
         let copies = hold.grant(|it| it.copies).max(1);
         let claim = Arc::new(Shared {
@@ -56,7 +57,7 @@ impl ReusedClaim {
         &self.pool
     }
 
-    /// The state of the claim's own guard.
+    /// Returns the state of the claim's own guard.
     pub(super) fn hold(&self) -> &Arc<Hold> {
         &self.claim.hold
     }
@@ -70,16 +71,16 @@ impl ReusedClaim {
         self.place
     }
 
-    /// How many copies of the claim the controller asks to have back.
+    /// Returns the number of copies that the controller has recalled.
     pub(super) fn surplus(&self) -> u32 {
         let copies = self.claim.copies.load(Ordering::Acquire);
         copies.saturating_sub(self.claim.hold.allowed())
     }
 
-    /// Whether another acquisition may use this copy.
+    /// Returns whether another acquisition may use this copy.
     pub(super) fn is_usable(&self) -> bool {
         let hold = &self.claim.hold;
-        // Each copy may be about to begin another use.
+        // Leave enough uses for every copy to start one concurrently.
         let copies = self.claim.copies.load(Ordering::Acquire);
         let used = self.claim.used.load(Ordering::Acquire);
         used.saturating_add(copies) <= hold.grant(|it| it.uses)
@@ -87,7 +88,7 @@ impl ReusedClaim {
             && self.surplus() == 0
     }
 
-    /// An acquisition uses it now. Returns how many uses of the claim are left after this one.
+    /// Records one use of the claim, and returns the number of uses left.
     pub(super) fn use_once(&self) -> u32 {
         let before = self.claim.used.fetch_add(1, Ordering::AcqRel);
         let used = before.saturating_add(1);

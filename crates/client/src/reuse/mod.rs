@@ -1,25 +1,25 @@
-//! Reuse of claims: a program that acquires often keeps its claims for a moment, and passes them from task to task in
-//! memory (docs/internals/design.md 5.8).
+//! Claim pooling: a client that acquires frequently retains its claims briefly and passes them
+//! between tasks in memory (docs/internals/design.md 5.8).
 //!
-//! Each claim has a task of its own, which renews and releases it like any other claim. Each acquisition that uses the
-//! claim has a guard of its own, which holds its slots for as long as the claim does. A claim may have several *copies* of
-//! what was asked for: each copy serves one acquisition at a time. When another request waits, the controller asks for
-//! copies, and they are given back after their current uses.
+//! Each pooled claim has a task that renews and releases it like any other. Each acquisition that
+//! borrows it gets an inline guard, which is valid as long as the claim is. A claim may hold
+//! several *copies* of the request, each serving one acquisition at a time. When another request is
+//! waiting, the controller recalls copies, and they are released after their current uses.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `shelf` | which copies are kept, and which acquisitions wait for one: no I/O |
+//! | `claim_pool` | idle copies and the acquisitions waiting for one; no I/O |
 //! | `copies` | the copies of one claim |
-//! | `waiting` | an acquisition that waits for a copy |
-//! | `parts` | parts of rate limits, and how much may be taken from them: no I/O |
-//! | `bucket`, `take_queue` | the token bucket of one part; the order of waiting takes: no I/O |
-//! | `rate` | takes slots from these parts |
-//! | `owed`, `credit` | debts and refunds from `spent`: no I/O |
-//! | `surplus` | gives claims back immediately when a limit is paused or made smaller |
-//! | this file | lends claims, orders more, and releases those that are not used |
+//! | `waiting` | the task of an acquisition that is waiting for a copy |
+//! | `allotments` | prefetched shares of rate limits; no I/O |
+//! | `bucket`, `take_queue` | an allotment's token bucket, and the order of waiting takes; no I/O |
+//! | `rate` | serves takes from allotments |
+//! | `rate_debt`, `credit` | debts and refunds from `spent`; no I/O |
+//! | `surplus` | releases claims immediately when a limit is paused or shrinks |
+//! | this file | lends claims, orders more, and releases idle ones |
 //!
-//! Never used with a store in the same process, which decides in memory anyway. Tested by `tests/workloads` and
-//! `tests/it/sdk/reuse.rs`.
+//! Pooling is never used with an in-process store, which already decides in memory. Tested by
+//! `tests/workloads` and `tests/it/sdk/reuse.rs`.
 
 mod bucket;
 mod copies;
@@ -49,38 +49,39 @@ pub(crate) use owed::{KnownLimit, Owed, Spend};
 use rate::Rates;
 use shelf::{ClaimOrder, PoolScope, Put};
 
-/// When an order has waited for this long, the program releases idle claims that use the same limits.
+/// After an order has been pending for this long, idle claims on the same limits are evicted.
 const MAKE_WAY_AFTER: Duration = Duration::from_millis(20);
-/// How often to check for orders that are not needed any more. An order that is not needed in two checks is cancelled.
+/// How often a pending order checks whether it is still needed. It is cancelled after two
+/// consecutive negative checks.
 const ORDERS_LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often to look for claims that have been idle for long.
+/// How often to check for claims that have been idle for too long.
 const IDLE_LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long dropping a client's last handle waits for the release of idle claims.
 const RETURNED_WITHIN: Duration = Duration::from_millis(500);
 
-/// Sends a claim to an acquisition that waits for one.
+/// Delivers a claim to a waiting acquisition.
 type ReplyTo = oneshot::Sender<Result<ReusedClaim, AcquireError>>;
 
 type Shelf = shelf::Shelf<ReusedClaim, ReplyTo, Arc<Plan>>;
-/// What an acquisition gets.
+/// The result of checking out a claim.
 pub(crate) type Offer = shelf::Offer<ReusedClaim>;
 
-/// What a client keeps for its next acquisitions. It lives as long as the client, a task that needs it, or a guard that uses
-/// a kept claim.
+/// A client's pooled claims and rate allotments. It lives as long as the client, a task that needs
+/// it, or a guard that borrows a pooled claim.
 pub(crate) struct Kept {
     engine: Arc<Engine>,
-    /// Claims that are kept for reuse.
+    /// The pooled claims.
     shelf: Mutex<Shelf>,
-    /// Parts of rate limits that this client holds.
+    /// The rate allotments.
     rates: Rates,
-    /// The last handle of the client was dropped: nothing is kept any more.
+    /// Set when the last client handle is dropped, after which no claims are retained.
     keeps_nothing: AtomicBool,
-    /// A task is looking for kept claims that have been idle for long.
+    /// Whether the idle reaper task is running.
     looks_for_idle: AtomicBool,
 }
 
 impl Kept {
-    /// Keeps nothing yet.
+    /// Creates an empty cache.
     pub(crate) fn new(engine: Arc<Engine>) -> Arc<Self> {
         Arc::new(Self {
             engine,
@@ -91,19 +92,19 @@ impl Kept {
         })
     }
 
-    /// What all acquisitions of the client share.
+    /// Returns the client's engine.
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
     }
 
-    /// Closes the client, and waits until all acquisitions have ended, but no longer than `within`.
+    /// Closes the client and waits for all acquisitions to finish, for at most `within`.
     pub(crate) async fn drain(self: &Arc<Self>, within: Duration) -> DrainReport {
         let kept = Arc::clone(self);
         let release_idle = move || drop(kept.release_idle());
         self.engine.drain(within, release_idle).await
     }
 
-    /// The same, for a thread that may block.
+    /// Blocking version of [`ReuseCache::drain`].
     pub(crate) fn drain_blocking(self: &Arc<Self>, within: Duration) -> DrainReport {
         let kept = Arc::clone(self);
         let release_idle = move || drop(kept.release_idle());
@@ -114,7 +115,7 @@ impl Kept {
         locked(&self.shelf)
     }
 
-    /// What an acquisition gets from the kept claims.
+    /// Tries to check out a pooled claim for `plan`.
     pub(crate) fn ask(&self, plan: &Plan) -> Offer {
         let Some(pool) = plan.pool.as_deref() else {
             return Offer::Own;
@@ -130,7 +131,7 @@ impl Kept {
             .ask(pool, scope, self.engine.now(), ReusedClaim::is_usable)
     }
 
-    /// Begins an acquisition that gets a kept claim immediately.
+    /// Completes an acquisition immediately with a pooled claim.
     pub(crate) fn lend(
         self: &Arc<Self>,
         kept: ReusedClaim,
@@ -148,7 +149,7 @@ impl Kept {
         Ok(PendingAcquire::held_already(slots))
     }
 
-    /// Gives a kept claim to an acquisition, which holds its slots from now on.
+    /// Attaches a pooled claim to an acquisition, which then holds its slots.
     fn hand_to(
         self: &Arc<Self>,
         hold: &Arc<Hold>,
@@ -183,7 +184,7 @@ impl Kept {
         });
     }
 
-    /// Orders claims, if more are needed than are ordered already.
+    /// Orders claims until the pending orders cover the demand.
     fn order(self: &Arc<Self>, pool: &Arc<str>) {
         loop {
             let ordered = self.shelf().order(pool, self.engine.now());
@@ -216,12 +217,12 @@ impl Kept {
                     self.put(kept, is_new);
                 }
             }
-            // Cannot happen: every acquisition that asks for something has a claim.
+            // Unreachable: every non-empty acquisition has a claim.
             Ok((None, _)) => self.shelf().end_order(pool, order),
             Err(error) => {
                 let failed = self.shelf().fail_order(pool, order, !error.is_retryable());
                 for waits in failed {
-                    // A caller that has gone needs no answer.
+                    // The caller may be gone by now.
                     let _ = waits.send(Err(error.clone()));
                 }
             }
@@ -229,12 +230,12 @@ impl Kept {
         self.order(pool);
     }
 
-    /// Returns a copy that is no longer used to its pool.
+    /// Returns a copy to its pool after use.
     fn put_back(self: &Arc<Self>, kept: ReusedClaim) {
         self.put(kept, false);
     }
 
-    /// Decides what happens to an unused copy: the next acquisition in the queue gets it, or it is kept, or released.
+    /// Passes an unused copy to the next waiter, retains it as idle, or releases it.
     fn put(self: &Arc<Self>, mut kept: ReusedClaim, is_new: bool) {
         let pool = Arc::clone(kept.pool());
         loop {
@@ -249,12 +250,12 @@ impl Kept {
             let put = put(&mut self.shelf(), &pool, kept, keeps, self.engine.now());
             match put {
                 Put::Next(waits, next) => match waits.send(Ok(next)) {
-                    // The acquisition has given up at this moment.
+                    // The waiter has just given up.
                     Err(Ok(back)) => kept = back,
                     Ok(()) | Err(Err(_)) => return,
                 },
                 Put::Kept => {
-                    // The controller may have asked for the claim just before it was back on the shelf.
+                    // The controller may have recalled the claim just before it became idle.
                     if hold.allowed() < u32::MAX {
                         self.recall(&hold);
                     }
@@ -262,14 +263,14 @@ impl Kept {
                 }
                 Put::Leaves(kept) => {
                     drop(kept);
-                    // An acquisition that waits for this copy needs another one.
+                    // Any acquisition that was waiting for this copy needs a replacement.
                     return self.order(&pool);
                 }
             }
         }
     }
 
-    /// The guard of an acquisition that used a claim has ended.
+    /// Handles the drop of a guard that borrowed a pooled claim.
     fn end_use(self: &Arc<Self>, kept: ReusedClaim, intent: Intent) {
         if matches!(intent, Intent::Detach | Intent::Yield) {
             // The application may still be using the slots, so the claim stays marked as in use.
@@ -280,11 +281,11 @@ impl Kept {
         self.put_back(kept);
     }
 
-    /// What to do when the controller asks for slots of a claim back that was ordered with this plan.
+    /// Returns the recall callback for a claim ordered with `plan`.
     fn when_recalled(self: &Arc<Self>, plan: &Arc<Plan>) -> Recalled {
         let (kept, plan) = (Arc::downgrade(self), Arc::clone(plan));
         Box::new(move |hold| {
-            // Without it, nothing is kept.
+            // If the cache is gone, there is nothing to release.
             let Some(kept) = kept.upgrade() else { return };
             kept.recall(hold);
             if hold.is_recalled() {
@@ -293,7 +294,7 @@ impl Kept {
         })
     }
 
-    /// The controller asks for copies of this claim: idle copies are given back immediately.
+    /// Handles a recall by immediately releasing the claim's surplus idle copies.
     fn recall(&self, hold: &Arc<Hold>) {
         let mut surplus = None;
         let recalled = self.shelf().take_idle(|kept| {
@@ -318,7 +319,8 @@ impl Kept {
         idle.chain(self.release_parts()).collect()
     }
 
-    /// Releases all idle claims when the last handle of a client is dropped, because the process may end right after that.
+    /// Releases all idle claims when the last client handle is dropped, and waits briefly because
+    /// the process may be about to exit.
     pub(crate) fn release_idle_now(self: &Arc<Self>) {
         self.keeps_nothing.store(true, Ordering::Release);
         let idle = self.release_idle();
@@ -336,7 +338,8 @@ impl Kept {
         let _ = all_done.recv_timeout(RETURNED_WITHIN);
     }
 
-    /// Starts a task that releases claims that have been idle for long. It runs as long as there are idle claims.
+    /// Spawns a task that releases claims that have been idle for too long. It runs until no idle
+    /// claims or allotments remain.
     fn look_for_idle(self: &Arc<Self>) {
         if self.looks_for_idle.swap(true, Ordering::AcqRel) {
             return;
@@ -369,11 +372,11 @@ impl Kept {
 
 impl fmt::Debug for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Kept").field(&self.engine).finish()
+        f.debug_tuple("ReuseCache").field(&self.engine).finish()
     }
 }
 
-/// Gets a claim from the server, with the ordered number of copies.
+/// Acquires the claim for an order from the server.
 async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
     let mut ordered = order.copies;
     let request = AcquireRequest {
@@ -396,7 +399,8 @@ async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
         let in_the_way = kept.shelf().make_way(&pool);
         drop(in_the_way);
         if pause == ORDERS_LOOK_EVERY && ordered > 1 {
-            // The claim waits in the queue, and will serve one acquisition. Each of the others needs its own claim there.
+            // The claim is queued, so it will serve only one acquisition. Each of the others needs
+            // its own claim in the queue.
             kept.shelf().note_scarce(&pool, order.id, kept.engine.now());
             ordered = 1;
             kept.order(&pool);
@@ -405,7 +409,7 @@ async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
         let mut shelf = kept.shelf();
         let is_too_many = ordered == 1 && shelf.is_surplus(&pool, order.id, kept.engine.now());
         if is_too_many && was_too_many {
-            // Returning drops `held`, which gives up the order.
+            // Returning drops `held`, which cancels the order.
             return shelf.end_order(&pool, order.id);
         }
         was_too_many = is_too_many;

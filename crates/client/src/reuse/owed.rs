@@ -24,7 +24,7 @@ const DISCOUNT_BACKOFF: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct Owed(HashMap<String, Account>);
 
-/// What was read of a limit.
+/// The cached result of reading a limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KnownLimit {
     /// The maximum size of one request.
@@ -32,7 +32,7 @@ pub(crate) struct KnownLimit {
     pub(crate) decay: Option<Decay>,
 }
 
-/// The result of [`Owed::spend`].
+/// The result of [`RateDebt::spend`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Spend {
     Recorded,
@@ -106,8 +106,8 @@ impl Owed {
             .checked_div(decay.slots.unsigned_abs())
     }
 
-    /// Returns how many slots a request for `named` slots takes: at least one, and at most all slots of the limit.
-    /// Follow it with [`Owed::granted`] or [`Owed::undo`].
+    /// Returns how many slots a request for `named` slots takes: at least one, and at most all
+    /// slots of the limit. Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
     pub(crate) fn take(&mut self, limit: &str, named: u32, now: Stamp) -> u32 {
         let Some(account) = self.open(limit, now) else {
             return named;
@@ -118,7 +118,7 @@ impl Owed {
         let at_most = |slots: u64, most: u32| u32::try_from(slots).unwrap_or(most).min(most);
         let paid = at_most(account.debt, known.slots.saturating_sub(named));
         account.debt -= u64::from(paid);
-        // A request for more than the limit has is denied as it is.
+        // A request for more than the limit has gets no discount, so that it is still denied.
         let revoked_at = account.revoked_at;
         let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
         if paid > 0 || named > known.slots || known.decay.is_none() || backs_off {
@@ -162,7 +162,7 @@ impl Owed {
         }
     }
 
-    /// Undoes [`Owed::take`] for a request that was not granted.
+    /// Undoes [`RateDebt::take`] for a request that was not granted.
     pub(crate) fn undo(&mut self, limit: &str, named: u32, took: u32, now: Stamp) {
         if let Some(account) = self.open(limit, now) {
             let discount = named.saturating_sub(took).into();

@@ -1,13 +1,16 @@
-//! The parts of rate limits that this client holds, and takes from without a request. A state machine without I/O.
+//! Allotments: prefetched shares of rate limits, from which the client takes slots locally. A state
+//! machine without I/O.
 //!
-//! A part is a claim for some slots of one limit with `decay`, and for the same share of its refill. Each limit has one
-//! *pool* of parts, which serves all takes of the client. A take is debited from every limit that it names or from
-//! none, and may be split across the parts of a pool. Each part stays within its own token bucket, so the limit's bound
-//! holds for their sum.
+//! An allotment is a claim for some slots of one limit with `decay`, and for the same share of its
+//! refill. Each limit has one *pool* of allotments, which serves all takes of the client. A take is
+//! debited from every limit that it names or from none, and may be split across the allotments of a
+//! pool. Each allotment stays within its own token bucket, so the limit's bound holds for their
+//! sum.
 //!
-//! A client that takes rarely has no part. A pool can have parts from its second take within a second.
+//! A client that takes rarely has no allotments. A pool qualifies for them with its second take
+//! within a second.
 //!
-//! `U` is the claim of a part. Tested in `parts_tests`.
+//! `U` is the claim of an allotment.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,9 +19,10 @@ use super::bucket::Bucket;
 use super::shelf::{HOT_WITHIN, IDLE_MAX, KINDS_MAX, PLAIN_FOR};
 use crate::data::Stamp;
 
-/// The maximum number of parts in one pool. A limit of 127 slots can have a part for each slot.
+/// The maximum number of allotments in one pool. A limit of 127 slots can have an allotment for
+/// each slot.
 const PARTS_MAX: usize = 128;
-/// The maximum number of parts of one limit that are being requested.
+/// The maximum number of pending allotment requests for one limit.
 const ORDERS_MAX: usize = 4;
 
 /// A request to take from rate limits.
@@ -40,16 +44,17 @@ pub(super) enum TakeOutcome {
     Own,
 }
 
-/// A limit whose parts do not have enough free slots for a take.
+/// A limit whose allotments do not have enough free slots for a take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shortage {
     /// The index of the limit in the take.
     pub(super) index: usize,
-    /// The earliest time at which enough slots can be free; `None` if the parts are too small even when full.
+    /// The earliest time at which enough slots can be free; `None` if the allotments are too small
+    /// even when full.
     pub(super) wait: Option<Duration>,
 }
 
-/// A part that was granted.
+/// A granted allotment.
 #[derive(Debug)]
 pub(super) struct Part<U> {
     claim: U,
@@ -67,12 +72,13 @@ pub(crate) struct Parts<U> {
 struct Pool<U> {
     parts: Vec<Part<U>>,
     waiting: usize,
-    /// The priorities at which a part is being requested.
+    /// The priorities at which an allotment is being requested.
     ordered: Vec<i32>,
     asked: Stamp,
-    /// When the limit was found to have no parts.
+    /// When the limit was found not to support allotments.
     plain: Option<Stamp>,
-    /// Takes of this size or more need an ordinary claim, because a part would have too much of the limit.
+    /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
+    /// of the limit.
     too_large: Option<u32>,
 }
 
@@ -129,7 +135,7 @@ impl<U> Parts<U> {
         }
     }
 
-    /// Takes slots for a caller whose turn it is: from all of its limits, or from none.
+    /// Takes slots for a caller at the head of the queue: from all of its limits, or from none.
     pub(super) fn take(
         &mut self,
         take: &Take,
@@ -177,7 +183,8 @@ impl<U> Parts<U> {
         self.pools.get(limit).is_some_and(|pool| pool.waiting > 0)
     }
 
-    /// Returns whether to request another part now. One is in flight at a time for each priority.
+    /// Returns whether to request another allotment now. One is in flight at a time for each
+    /// priority.
     pub(super) fn order(&mut self, limit: &str, priority: i32) -> bool {
         let Some(pool) = self.pools.get_mut(limit) else {
             return false;
@@ -189,7 +196,7 @@ impl<U> Parts<U> {
         orders
     }
 
-    /// Records that the request for a part has finished, with or without one.
+    /// Records that the request for an allotment has finished, successfully or not.
     pub(super) fn ordered(&mut self, limit: &str, priority: i32, part: Option<Part<U>>) {
         if let Some(pool) = self.pools.get_mut(limit) {
             pool.ordered.retain(|it| *it != priority);
@@ -197,26 +204,27 @@ impl<U> Parts<U> {
         }
     }
 
-    /// Records that a limit has no parts.
+    /// Records that a limit does not support allotments.
     pub(super) fn note_plain(&mut self, limit: &str, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(limit) {
             pool.plain = Some(now);
         }
     }
 
-    /// Records that no part can serve takes of this size.
+    /// Records that no allotment can serve takes of this size.
     pub(super) fn note_too_large(&mut self, limit: &str, slots: u32) {
         if let Some(pool) = self.pools.get_mut(limit) {
             pool.too_large = pool.too_large.into_iter().chain([slots]).min();
         }
     }
 
-    /// Removes the parts that `which` selects by limit and claim, and returns their claims.
+    /// Removes the allotments that `predicate` selects by limit and claim, and returns their
+    /// claims.
     pub(super) fn remove(&mut self, which: impl Fn(&str, &U) -> bool) -> Vec<U> {
         self.take_out(|limit, part| which(limit, &part.claim))
     }
 
-    /// Removes idle parts and returns their claims. Also removes unused pools.
+    /// Removes idle allotments and returns their claims. Also removes unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
         let old = self.take_out(|_, part| now.at_most_since(part.used_at) >= IDLE_MAX);
         self.pools
@@ -233,14 +241,14 @@ impl<U> Parts<U> {
         taken
     }
 
-    /// Returns whether the client has a part of this limit.
+    /// Returns whether the client has an allotment of this limit.
     pub(super) fn has_any(&self, limit: &str) -> bool {
         self.pools
             .get(limit)
             .is_some_and(|pool| !pool.parts.is_empty())
     }
 
-    /// Returns whether the client has no part at all.
+    /// Returns whether the client has no allotments.
     pub(super) fn is_empty(&self) -> bool {
         self.pools.values().all(|pool| pool.parts.is_empty())
     }
@@ -268,8 +276,8 @@ impl<U> Pool<U> {
             .is_some_and(|since| now.at_most_since(since) < PLAIN_FOR)
     }
 
-    /// Returns the indices of the first parts that together have this many free slots, so that surplus parts stay
-    /// unused and expire. Otherwise returns the wait of a [`Shortage`].
+    /// Returns the indices of the first allotments that together have this many free slots, so that
+    /// surplus allotments stay unused and expire. Otherwise returns the wait of a [`Shortage`].
     fn select(
         &mut self,
         slots: u32,
@@ -292,7 +300,8 @@ impl<U> Pool<U> {
         if capacity < slots {
             return Err(None);
         }
-        // Before the missing slots are free, some part has refilled its proportional share of them.
+        // Before the missing slots are free, some allotment has refilled its proportional share of
+        // them.
         let wait = buckets.filter_map(|bucket| {
             let share = u64::from(missing) * u64::from(bucket.slots());
             let share = u32::try_from(share.div_ceil(capacity.into())).ok()?;

@@ -1,4 +1,4 @@
-//! Tests of `parts`, `bucket` and `take_queue`, with numbers for claims and callers.
+//! Tests of `allotments`, `bucket` and `take_queue`, with numbers for claims and callers.
 
 use sluice_api::Decay;
 
@@ -35,7 +35,7 @@ fn waits(milliseconds: Option<u64>) -> TakeOutcome {
     TakeOutcome::Waits(vec![Shortage { index: 0, wait }])
 }
 
-/// Adds a pool with these parts of ten slots, each of which refills ten slots per second.
+/// Adds a pool with these allotments of ten slots, each of which refills ten slots per second.
 fn add(parts: &mut Parts<u32>, limit: &str, claims: &[u32]) {
     let first = parts.ask(&of(&[(limit, 1)]), at(0), |_| true);
     assert_eq!(first, TakeOutcome::Own);
@@ -78,7 +78,7 @@ fn a_part_begins_full_and_its_slots_come_back_with_time() {
     assert_eq!(takes(&mut parts, 0), 10);
     assert_eq!(ask(&mut parts, 1, at(30)), waits(Some(70)));
     assert_eq!(takes(&mut parts, 100), 1);
-    // One slot each 100 ms, at whatever moments the program takes.
+    // One slot every 100 ms, regardless of when the takes happen.
     let later: usize = (101..=5_000).map(|now| takes(&mut parts, now)).sum();
     assert_eq!(later, 49);
     assert_eq!(takes(&mut parts, 60_000), 10);
@@ -157,7 +157,8 @@ fn several_limits_are_debited_together_and_each_keeps_its_window_bound() {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut parts = parts(&[1, 2]);
         add(&mut parts, "tokens", &[3, 4]);
-        // A leaky bucket in thousandths of a slot. The two parts have 20 slots, and refill 20 per second.
+        // A leaky bucket in thousandths of a slot. The two allotments have 20 slots, and refill 20
+        // per second.
         let (mut levels, mut now, mut done) = ([0_u64; 2], 0, 0);
         for _ in 0..500 {
             let elapsed = random.u64(0..200);
@@ -220,10 +221,10 @@ fn the_size_of_a_part_depends_on_the_limit() {
     assert_eq!(part_size(1_000, decay(1_000, 1), 20), Some(20));
     assert_eq!(part_size(1_000, decay(20, 1), 1), Some(50));
     assert_eq!(part_size(100, decay(1_000, 1), 1), Some(1));
-    // A part refills one take within two seconds.
+    // An allotment refills one take within two seconds.
     assert_eq!(part_size(50, decay(450, 60), 1), Some(4));
     assert_eq!(part_size(50_000, decay(900_000, 60), 700), Some(1_167));
-    // A part of one slot would refill 1 per second instead of 1.5.
+    // An allotment of one slot would refill 1 per second instead of 1.5.
     assert_eq!(part_size(100, decay(150, 1), 1), Some(2));
     // The limit is too slow, or has too few slots.
     assert_eq!(part_size(10, decay(2, 1), 1), None);

@@ -1,9 +1,10 @@
-//! Serves takes from parts of rate limits, so that a busy client needs no request for each take
+//! Serves takes from rate allotments, so that a busy client does not need a request for each take
 //! (docs/internals/design.md 5.9).
 //!
-//! The claim of a part is renewed and released like any other. The controller recalls it when other clients would wait
-//! too long, or when the rate changes. `parts` decides how much may be taken, and `take_queue` in which order. Tested by
-//! `tests/workloads` and `tests/it/sdk/reuse_rate.rs`.
+//! An allotment's claim is renewed and released like any other. The controller recalls it when
+//! other clients would wait too long, or when the rate changes. `allotments` decides how much may
+//! be taken, and `take_queue` in which order. Tested by `tests/workloads` and
+//! `tests/it/sdk/reuse_rate.rs`.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -19,19 +20,20 @@ use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch}
 use crate::data::{AcquireError, Belief, Found, Plan, Stamp, locked};
 use crate::hold::{EventKind, Hold};
 
-/// Another part is requested for a take that has to wait longer than this in total.
+/// Another allotment is requested for a take that has to wait longer than this in total.
 const ORDER_AFTER: Duration = Duration::from_millis(2);
-/// The longest interval between two checks of the waiting takes, and of whether a requested part is still needed.
+/// The longest interval between two checks of the waiting takes, and of whether a requested
+/// allotment is still needed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for reading a limit.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The claim of a part. Dropping it releases the claim.
+/// The claim of an allotment. Dropping it releases the claim.
 #[derive(Debug)]
 pub(crate) struct RatePart {
     hold: Arc<Hold>,
     _slots: Slots,
-    /// The limit's rate when the part was requested.
+    /// The limit's rate when the allotment was requested.
     rate: LimitRate,
 }
 
@@ -42,7 +44,7 @@ struct LimitRate {
     decay: Decay,
 }
 
-/// The parts of a client, and the takes that are waiting for them.
+/// A client's allotments, and the takes that are waiting for them.
 #[derive(Debug, Default)]
 pub(crate) struct Rates {
     state: Mutex<RateState>,
@@ -90,7 +92,8 @@ impl LimitRate {
         part_size(self.slots, self.decay, take)
     }
 
-    /// Returns the part that a claim was granted, or `None` if the controller granted a single take instead.
+    /// Returns the allotment that a claim was granted, or `None` if the controller granted a single
+    /// take instead.
     fn part(self, slots: Slots, size: u32, now: Stamp) -> Option<Part<RatePart>> {
         let hold = Arc::clone(slots.hold()?);
         let bucket = Bucket::new(size, hold.grant(|it| it.comes_back)?, now);
@@ -114,7 +117,7 @@ impl Kept {
         locked(&self.rates.state)
     }
 
-    /// Begins a take of these slots.
+    /// Starts a take of these slots.
     pub(crate) fn begin_take(
         self: &Arc<Self>,
         request: AcquireRequest,
@@ -149,7 +152,7 @@ impl Kept {
             let kept = Arc::clone(self);
             let mut caller = Caller::new(&self.engine, &hold, request, reply);
             async move {
-                // The acquisition counts until this task finishes.
+                // Keep the acquisition in the task count until this task finishes.
                 let _counted = counted;
                 let plan = Arc::clone(caller.plan());
                 let taken = tokio::select! {
@@ -169,7 +172,8 @@ impl Kept {
         })
     }
 
-    /// Waits in the queue until the take is debited from parts, or granted to an ordinary claim.
+    /// Waits in the queue until the take is debited from allotments, or granted to an ordinary
+    /// claim.
     async fn take_in_turn(
         self: &Arc<Self>,
         plan: &Arc<Plan>,
@@ -211,7 +215,8 @@ impl Kept {
         }
     }
 
-    /// Serves the takes whose turn it is, and requests missing parts. Returns the time until the next pass, if any.
+    /// Serves the takes at the head of the queue, and requests missing allotments. Returns the time
+    /// until the next pass, if any.
     fn serve_once(self: &Arc<Self>) -> Option<Duration> {
         let now = self.engine.now();
         let state = &mut *self.rate_state();
@@ -243,7 +248,7 @@ impl Kept {
         state.is_served.then_some(next_pass)
     }
 
-    /// Requests a part of the limit with this index in the take.
+    /// Requests an allotment of the limit with this index in the take.
     async fn fetch_part(self: Arc<Self>, plan: Arc<Plan>, take: Take, index: usize) {
         let Some((limit, _)) = take.slots.get(index) else {
             return;
@@ -268,8 +273,9 @@ impl Kept {
         self.look_for_idle();
     }
 
-    /// Stops using parts of a limit for a while, because this client's share is too small for its takes. Parts would be
-    /// recalled before they are used, and a released part counts as used in full. A paused limit proves nothing.
+    /// Stops using allotments of a limit for a while, because this client's share is too small for
+    /// its takes. They would be recalled before they are used, and a released allotment counts as
+    /// fully used. Does nothing if the limit is paused, which also explains the shortage.
     async fn give_up_parts(self: Arc<Self>, limit: String) {
         let status = self.engine.read_limit(&limit, READ_TIMEOUT).await;
         if status.found.is_some_and(|found| found.idle.is_empty()) {
@@ -283,8 +289,8 @@ impl Kept {
         self.rate_state().parts.note_plain(limit, self.engine.now());
     }
 
-    /// Reads all limits of a take, and returns the part size for each. Returns `None` if one has no suitable part,
-    /// because the take then needs an ordinary claim for all of them.
+    /// Reads all limits of a take, and returns the allotment size for each. Returns `None` if one
+    /// has no suitable size, because the take then needs an ordinary claim for all of them.
     async fn read_part_sizes(&self, plan: &Plan, take: &Take) -> Option<Vec<(LimitRate, u32)>> {
         let statuses = self.engine.store().limit_statuses(&plan.wanted()).await;
         let mut sizes = Vec::new();
@@ -302,7 +308,8 @@ impl Kept {
         (sizes.len() == take.slots.len()).then_some(sizes)
     }
 
-    /// Waits for the grant of a part's claim. Returns `None` once no take is waiting for the limit.
+    /// Waits for the grant of an allotment's claim. Returns `None` once no take is waiting for the
+    /// limit.
     async fn claim_part(
         self: &Arc<Self>,
         plan: Plan,
@@ -324,12 +331,14 @@ impl Kept {
         }
     }
 
-    /// Releases a part that the controller recalled. That is possible immediately, because takes hold nothing.
+    /// Releases an allotment that the controller recalled. That is possible immediately, because
+    /// takes hold nothing.
     pub(super) fn recall_part(&self, hold: &Arc<Hold>) {
         drop(self.remove_parts(|_, part| Arc::ptr_eq(&part.hold, hold)));
     }
 
-    /// Releases the other parts of a recalled part's limit, if its rate has changed since they were granted.
+    /// Releases the other allotments of a recalled allotment's limit, if its rate has changed since
+    /// they were granted.
     pub(super) fn look_for_old_parts(self: &Arc<Self>, part: &Plan) {
         let Some(wanted) = part.wanted().pop() else {
             return;
@@ -349,13 +358,14 @@ impl Kept {
         });
     }
 
-    /// Releases all parts.
+    /// Releases all allotments.
     pub(super) fn release_parts(&self) -> Vec<Arc<Hold>> {
         let parts = self.remove_parts(|_, _| true);
         parts.iter().map(|part| Arc::clone(&part.hold)).collect()
     }
 
-    /// The caller drops the parts, so that their claims are released outside the lock.
+    /// Removes the matching allotments. The caller drops them, so that their claims are released
+    /// outside the lock.
     fn remove_parts(&self, which: impl Fn(&str, &RatePart) -> bool) -> Vec<RatePart> {
         self.rate_state().parts.remove(which)
     }

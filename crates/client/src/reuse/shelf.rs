@@ -1,40 +1,45 @@
-//! Which copies of claims this program keeps for reuse, and which acquisitions wait for one. A state machine without I/O.
+//! Claim pools: the idle copies of a client's claims, and the acquisitions waiting for one. A state
+//! machine without I/O.
 //!
-//! Requests of one *pool* ask for the same in the same way; only their timeouts may differ. A pool has idle copies, a queue
-//! of waiting acquisitions, and *orders*: copies that the client has asked the server for and has not got yet.
+//! A *pool* serves requests that are identical except for their timeouts. It has idle copies, a
+//! FIFO queue of waiters, and *orders*: claims requested from the server and not yet granted.
 //!
-//! - A program that acquires rarely keeps nothing. A pool keeps claims from its second acquisition within a second.
-//! - Waiting acquisitions are served in order, with copies that were given back or ordered.
-//! - Missing copies are ordered as one claim with several copies. If a limit had too little room for that, each acquisition
-//!   has a claim of its own for a while. Such a claim waits in the queue of the limit, where other programs can see it.
-//! - A claim is not kept if another pool of this program waits for the same limit: the controller would not ask for it.
-//!   A new grant always serves one acquisition first, or two pools would release their claims for each other forever.
+//! - A client that acquires rarely retains nothing. A pool starts retaining claims with its second
+//!   acquisition within a second.
+//! - Waiters are served in order, from copies that were returned or newly granted.
+//! - Missing copies are ordered as one claim with several copies. If a limit had insufficient
+//!   capacity for that, the pool temporarily orders one claim per acquisition. These wait in the
+//!   limit's queue, where they are visible to other clients.
+//! - A claim is not retained while another pool of this client is waiting for the same limit,
+//!   because the controller would not recall it. A new grant always serves one acquisition first;
+//!   otherwise two pools could livelock by yielding to each other.
 //! - Surplus orders are cancelled newest first, so that the older ones keep their queue positions.
 //!
-//! Never reads a clock and never sends anything. `U` is a copy, `W` a caller that waits, `P` what is ordered. Tested in
-//! `shelf_tests`.
+//! Time is always passed in. `U` is a copy, `W` a waiter, and `P` the plan with which claims are
+//! ordered.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use crate::data::Stamp;
 
-/// How long an unused claim is kept.
+/// How long an idle claim is retained.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(5);
-/// A pool keeps its claims if its next acquisition follows within this time.
+/// A pool retains claims if its acquisitions are less than this far apart.
 pub(super) const HOT_WITHIN: Duration = Duration::from_secs(1);
-/// How long an acquisition waits for claims that its program has, before another claim is ordered for it.
+/// How long an acquisition waits for one of the client's existing claims before another is ordered
+/// for it.
 pub(super) const WAITS_LONG: Duration = Duration::from_millis(150);
-/// Most copies of one pool that are ordered at the same time.
+/// Maximum number of copies on order for one pool.
 const ORDERS_MAX: usize = 64;
-/// Most pools that are remembered. Requests of further pools keep nothing.
+/// Maximum number of pools. Requests that would need another one use dedicated claims.
 pub(super) const KINDS_MAX: usize = 1_024;
-/// For this long after a limit had too little room, a claim is ordered for each acquisition.
+/// How long a pool orders one claim per acquisition after a limit had insufficient capacity.
 const SCARCE_FOR: Duration = Duration::from_secs(1);
-/// How long a pool keeps nothing after it got a claim that serves only one acquisition.
+/// How long pooling is disabled after the controller granted a single-use claim.
 pub(super) const PLAIN_FOR: Duration = Duration::from_secs(60);
 
-/// All pools, by what they ask for.
+/// All pools, keyed by request.
 #[derive(Debug)]
 pub(crate) struct Shelf<U, W, P> {
     pools: BTreeMap<String, Pool<U, W, P>>,
@@ -43,30 +48,31 @@ pub(crate) struct Shelf<U, W, P> {
 
 #[derive(Debug)]
 struct Pool<U, W, P> {
-    /// The request with which a claim is ordered.
+    /// The plan with which claims are ordered.
     plan: Option<P>,
     scope: PoolScope,
-    /// Idle copies, and since when they are idle. The last one is used first, so that the others can expire.
+    /// Idle copies and when each became idle. Used in LIFO order, so that surplus copies expire.
     idle: Vec<(U, Stamp)>,
     lent: usize,
     waiting: VecDeque<Waiter<W>>,
-    /// The number of copies of each order, by its id.
+    /// The number of copies in each order, by ID.
     orders: BTreeMap<u64, usize>,
-    /// An order has not been granted for a while.
+    /// Whether an order has been pending for a while.
     is_held_up: bool,
-    /// How many of the claims in use must not be reused, because the limit has no room for them.
+    /// The number of borrowed claims that must not be reused because they exceed the limit's
+    /// capacity.
     surplus: usize,
-    /// Its limits are being read, to find out `surplus`.
+    /// Whether the pool's limits are being read to compute `surplus`.
     is_looked_at: bool,
-    /// When the last acquisition of this pool began.
+    /// When the last acquisition started.
     asked: Option<Stamp>,
-    /// When the pool got a claim that serves only one acquisition.
+    /// When the pool was last granted a single-use claim.
     plain: Option<Stamp>,
-    /// When a claim was granted with fewer copies than were ordered, or not soon.
+    /// When an order was last granted with too few copies, or had to wait.
     scarce: Option<Stamp>,
 }
 
-/// What decides whether two pools compete.
+/// The properties that determine whether two pools compete.
 #[derive(Debug)]
 pub(super) struct PoolScope {
     /// The limits and locks that the pool's requests name.
@@ -74,13 +80,13 @@ pub(super) struct PoolScope {
     pub(super) priority: i32,
 }
 
-/// An order of one claim, possibly with several copies.
+/// An order for one claim, possibly with several copies.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClaimOrder<P> {
-    /// Increases with time, in one sequence with the tickets of waiting acquisitions.
+    /// Monotonically increasing, from the same counter as waiter tickets.
     pub(super) id: u64,
     pub(super) plan: P,
-    /// How many acquisitions can use the claim at the same time.
+    /// The number of acquisitions that can use the claim concurrently.
     pub(super) copies: usize,
 }
 
@@ -92,24 +98,24 @@ struct Waiter<W> {
     who: W,
 }
 
-/// What an acquisition gets.
+/// The result of checking out a claim.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Offer<U> {
-    /// This claim, immediately.
+    /// An idle copy is available.
     Claim(U),
-    /// It has to wait for one: [`Shelf::wait`].
+    /// The acquisition must wait for a copy; see [`ClaimPools::wait`].
     Waits,
-    /// A claim of its own.
+    /// The acquisition needs a dedicated claim.
     Own,
 }
 
-/// What happens to a copy that was granted or given back.
+/// The result of checking in a copy that was granted or returned.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Put<U, W> {
-    /// The first acquisition in the queue gets it.
+    /// The copy goes to the first waiter.
     Next(W, U),
     Kept,
-    /// It is to be released.
+    /// The copy must be released.
     Leaves(U),
 }
 
@@ -123,7 +129,8 @@ impl<U, W, P> Default for Shelf<U, W, P> {
 }
 
 impl<U, W, P: Clone> Shelf<U, W, P> {
-    /// Returns what a new acquisition gets. Drops idle claims that are no longer `usable`.
+    /// Tries to check out a copy for a new acquisition. Drops idle claims that are no longer
+    /// `usable`.
     pub(super) fn ask(
         &mut self,
         pool: &str,
@@ -162,8 +169,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         Offer::Waits
     }
 
-    /// Adds an acquisition to the queue of its pool. Returns a ticket for [`Shelf::leave`]. `plan` is the request with
-    /// which a claim is ordered.
+    /// Adds an acquisition to its pool's queue, and returns a ticket for [`ClaimPools::leave`].
+    /// `plan` builds the plan with which claims are ordered.
     pub(super) fn wait(
         &mut self,
         pool: &str,
@@ -180,7 +187,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         ticket
     }
 
-    /// Removes an acquisition from the queue. False if it was served already.
+    /// Removes an acquisition from the queue. Returns false if it has already been served.
     pub(super) fn leave(&mut self, pool: &str, ticket: u64) -> bool {
         let Some(pool) = self.pools.get_mut(pool) else {
             return false;
@@ -189,7 +196,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         index.is_ok_and(|index| pool.waiting.remove(index).is_some())
     }
 
-    /// The next order, if more copies are needed than are ordered already.
+    /// Returns the next order, if the pending orders do not cover the demand.
     pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<ClaimOrder<P>> {
         let pool = self.pools.get_mut(pool)?;
         let missing = pool.needs(now).saturating_sub(pool.ordered());
@@ -206,7 +213,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         Some(ClaimOrder { id, plan, copies })
     }
 
-    /// Returns whether the orders that are older than this one provide all copies that are needed.
+    /// Returns whether the orders older than this one already cover the demand.
     pub(super) fn is_surplus(&self, pool: &str, order: u64, now: Stamp) -> bool {
         self.pools.get(pool).is_some_and(|pool| {
             let older: usize = pool.orders.range(..order).map(|(_, copies)| copies).sum();
@@ -221,7 +228,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         }
     }
 
-    /// A claim that was ordered with several copies still waits in the queue of its limit. It counts as one copy now.
+    /// Records that an order for several copies is waiting in its limit's queue. It now counts as
+    /// one copy.
     pub(super) fn note_scarce(&mut self, pool: &str, order: u64, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
             pool.orders.insert(order, 1);
@@ -229,7 +237,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         }
     }
 
-    /// An ordered claim serves only one acquisition.
+    /// Records that an order was granted as a single-use claim.
     pub(super) fn note_plain(&mut self, pool: &str, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
             pool.plain = Some(now);
@@ -249,7 +257,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         failed.map(|waits| waits.who).collect()
     }
 
-    /// An ordered claim was granted with this many copies. The caller passes each of them to `put_granted` next.
+    /// Records that an order was granted with this many copies. The caller must pass each to
+    /// `check_in_granted`.
     pub(super) fn came(&mut self, pool: &str, order: u64, copies: usize, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
             let ordered = pool.orders.remove(&order).unwrap_or(0);
@@ -261,7 +270,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         }
     }
 
-    /// Like [`Shelf::put`], for a copy that was just granted. The controller chose this pool, so it does not yield.
+    /// Like [`ClaimPools::check_in`], for a copy that was just granted. The controller chose this
+    /// pool, so it does not yield.
     pub(super) fn put_granted(
         &mut self,
         pool: &str,
@@ -276,7 +286,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         }
     }
 
-    /// Takes back a copy that is not used any more. `keeps`: it may be used again.
+    /// Checks in a copy after use. `reusable` means that it may be used again.
     pub(super) fn put(&mut self, pool: &str, claim: U, keeps: bool, now: Stamp) -> Put<U, W> {
         let keeps = keeps && !self.is_in_the_way(pool);
         let Some(pool) = self.pools.get_mut(pool) else {
@@ -295,7 +305,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         Put::Kept
     }
 
-    /// The controller asked for one claim of a pool. True if the pool has others, so that its limits have to be read.
+    /// Starts a surplus check after a recall. Returns whether the limits must be read: the pool has
+    /// other claims, and no check is in progress.
     pub(super) fn begin_look(&mut self, pool: &str) -> bool {
         let Some(pool) = self.pools.get_mut(pool) else {
             return false;
@@ -306,8 +317,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         looks
     }
 
-    /// The limits were read, and have no room for `surplus` claims. Removes idle claims first; the others are released
-    /// after their current use.
+    /// Completes a check that found `surplus` claims in excess of capacity. Returns idle claims to
+    /// release first; the rest are released after their current use.
     pub(super) fn end_look(&mut self, pool: &str, surplus: usize) -> Vec<U> {
         let Some(pool) = self.pools.get_mut(pool) else {
             return Vec::new();
@@ -318,7 +329,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         pool.idle.drain(..idle).map(|(claim, _)| claim).collect()
     }
 
-    /// Whether another pool of this program waits for a limit or lock of this pool, and may go first.
+    /// Returns whether another pool of this client is waiting for one of this pool's limits or
+    /// locks, and has precedence.
     fn is_in_the_way(&self, name: &str) -> bool {
         let Some(pool) = self.pools.get(name) else {
             return false;
@@ -332,8 +344,8 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         })
     }
 
-    /// An order of this pool has not been granted for a while: removes all idle claims of other pools that use the same
-    /// limits or locks.
+    /// Marks this pool's order as stalled, and removes the idle claims of all other pools that
+    /// share a limit or lock with it.
     pub(super) fn make_way(&mut self, name: &str) -> Vec<U> {
         let Some(pool) = self.pools.get_mut(name) else {
             return Vec::new();
@@ -347,7 +359,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
             .collect()
     }
 
-    /// Removes the idle claims that `which` chooses.
+    /// Removes the idle claims that match `predicate`.
     pub(super) fn take_idle(&mut self, mut which: impl FnMut(&U) -> bool) -> Vec<U> {
         let pools = self.pools.values_mut();
         pools
@@ -355,7 +367,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
             .collect()
     }
 
-    /// Removes claims that were idle for long, and forgets pools that are not asked for.
+    /// Removes claims that have been idle for too long, and drops unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
         let is_old = |_: &U, since: Stamp| now.at_most_since(since) >= IDLE_MAX;
         let pools = self.pools.values_mut();
@@ -365,7 +377,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         old
     }
 
-    /// Whether no pool has an idle claim.
+    /// Returns whether no pool has an idle claim.
     pub(super) fn has_no_idle(&self) -> bool {
         self.pools.values().all(|pool| pool.idle.is_empty())
     }
@@ -393,9 +405,11 @@ impl<U, W, P> Pool<U, W, P> {
         self.orders.values().sum()
     }
 
-    /// How many copies should be ordered. If the program has none: one for each waiting acquisition. Otherwise: no more
-    /// than are in use, but at least one for each acquisition that waits for long. If claims are soon given back, more of
-    /// them would only wait in the queue of a full limit, ahead of other programs.
+    /// Returns how many copies should be on order.
+    ///
+    /// With no copies in use, that is one per waiter. Otherwise it is at most the number in use,
+    /// but at least one per long-waiting acquisition. If copies are returned quickly, further
+    /// orders would only sit in the queue of a full limit, ahead of other clients.
     fn needs(&self, now: Stamp) -> usize {
         let waiting = self.waiting.len();
         let long = self
@@ -408,7 +422,7 @@ impl<U, W, P> Pool<U, W, P> {
         needs.min(ORDERS_MAX)
     }
 
-    /// Whether the pool has no claims, orders or waiting acquisitions, and was not asked for lately.
+    /// Returns whether the pool has no claims, orders or waiters, and has not been used recently.
     fn is_cold(&self, now: Stamp) -> bool {
         let asked = self
             .asked

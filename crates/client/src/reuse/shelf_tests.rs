@@ -1,4 +1,4 @@
-//! Tests of `shelf`, with numbers for claims and names for waiting acquisitions.
+//! Tests of `claim_pool`, with numbers for claims and names for waiters.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn ask(shelf: &mut Plain, pool: &str, now: u64) -> Offer<u32> {
     shelf.ask(pool, scope, at(now), |_| true)
 }
 
-/// The ids of the pool's orders, oldest first.
+/// Returns the IDs of the pool's orders, oldest first.
 fn orders(shelf: &Plain, pool: &str) -> Vec<u64> {
     shelf.pools[pool].orders.keys().copied().collect()
 }
@@ -37,7 +37,7 @@ fn has_ordered_too_many(shelf: &Plain, now: u64) -> bool {
     orders(shelf, "api").into_iter().any(is_surplus)
 }
 
-/// A pool with a claim that is in use.
+/// Returns a pool with one claim in use.
 fn hot(pool: &str) -> Plain {
     let mut shelf = Plain::default();
     assert_eq!(ask(&mut shelf, pool, 0), Offer::Own);
@@ -49,7 +49,7 @@ fn hot(pool: &str) -> Plain {
         copies: 1,
     };
     assert_eq!(shelf.order(pool, at(500)), Some(one));
-    assert_eq!(shelf.order(pool, at(500)), None, "one for each that waits");
+    assert_eq!(shelf.order(pool, at(500)), None, "one order per waiter");
     grant(&mut shelf, pool, 1, 510);
     assert_eq!(shelf.put(pool, 1, true, at(510)), Put::Next("first", 1));
     shelf
@@ -185,7 +185,7 @@ fn claims_that_a_limit_has_no_room_for_are_not_reused() {
     // A claim that is granted later is reused as before.
     grant(&mut shelf, "api", 1, 510);
     assert_eq!(shelf.put("api", 4, true, at(550)), Put::Next("next", 4));
-    assert!(!shelf.begin_look("api"), "its only claim");
+    assert!(!shelf.begin_look("api"), "the pool has only one claim");
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn missing_copies_are_ordered_as_one_claim_unless_a_limit_had_no_room() {
     assert_eq!(copies(&mut shelf, 1_150), [1, 1]);
 }
 
-/// A hot pool with a waiting acquisition, while the order of the `other` pool is held up.
+/// Returns a hot pool with one waiter, while the order of the `other` pool is stalled.
 fn competing(other: &'static str) -> Plain {
     let mut shelf = hot("api");
     shelf.wait("api", "second", || "plan", at(600));

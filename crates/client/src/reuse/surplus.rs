@@ -1,8 +1,9 @@
-//! Gives claims back immediately when their limit has no room for them any more.
+//! Releases pooled claims immediately when they exceed their limit's capacity.
 //!
-//! When a limit is paused or made smaller, or its rate changes, the controller first asks a program for one claim. The
-//! program then reads the limit. It gives back all claims that the limit has no room for, and all parts of the old rate,
-//! before the controller asks for each of them. Tested by `tests/it/sdk/reuse.rs` and `reuse_rate.rs`.
+//! When a limit is paused, shrinks or changes its rate, the controller first recalls a single
+//! claim. The client then reads the limit and releases all excess claims, and all allotments with
+//! the old rate, without waiting for individual recalls. Tested by `tests/it/sdk/reuse.rs` and
+//! `reuse_rate.rs`.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use super::Kept;
 use crate::data::{Found, Plan};
 
 impl Kept {
-    /// The controller asked for a claim of this pool. Reads the limit, to find out how many others have to go too.
+    /// Reads the limits of a recalled claim's pool, and releases any other claims that exceed their
+    /// capacity.
     pub(super) fn look_for_surplus(self: &Arc<Self>, plan: &Plan) {
         let Some(pool) = plan.pool.clone() else {
             return self.look_for_old_parts(plan);
@@ -30,8 +32,10 @@ impl Kept {
     }
 }
 
-/// How many claims of `each` slots the limit has no room for, counted over all programs. All of them if the limit grants
-/// nothing, or if its slots come back with time: then each acquisition has to be counted, so no claim is reused.
+/// Returns how many claims of `each` slots exceed the limit's capacity, across all clients.
+///
+/// All claims are surplus if the limit is granting nothing, or if it has `decay`: a rate limit must
+/// count every acquisition, so no claim can be reused.
 fn surplus(limit: &Found, each: Option<i32>) -> usize {
     if !limit.idle.is_empty() || limit.decay.is_some() {
         return usize::MAX;

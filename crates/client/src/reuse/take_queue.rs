@@ -1,8 +1,10 @@
-//! The takes that are waiting for parts of rate limits, in order of priority and arrival. A state machine without I/O.
+//! The takes that are waiting for rate allotments, in order of priority and arrival. A state
+//! machine without I/O.
 //!
-//! Takes that name the same limits form one line. The first take of a line reserves each limit that it has found short,
-//! until it is served. So a small take never overtakes a large one, and a take that is waiting for one limit does not
-//! block the others that it names. All lines share one order, so reservations cannot deadlock.
+//! Takes that name the same limits form one line. The first take of a line reserves each limit that
+//! it has found short, until it is served. So a small take never overtakes a large one, and a take
+//! that is waiting for one limit does not block the others that it names. All lines share one
+//! order, so reservations cannot deadlock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +13,9 @@ use std::time::Duration;
 use super::parts::{Shortage, Take, TakeOutcome};
 use crate::data::Stamp;
 
-/// A take falls back to an ordinary claim after its parts have been too small for this long. Two processes that each
-/// hold all parts of one of its limits therefore cannot block each other.
+/// A take falls back to an ordinary claim after its allotments have been too small for this long.
+/// Two processes that each hold all allotments of one of its limits therefore cannot block each
+/// other.
 const FALL_BACK_AFTER: Duration = Duration::from_secs(3);
 
 /// Identifies a waiting take, and orders it.
@@ -31,9 +34,9 @@ pub(super) struct TakeQueue<W> {
 struct Waiter<W> {
     take: Take,
     caller: W,
-    /// The indices of the limits that it reserves.
+    /// The indices of the limits that the take reserves.
     reserved: BTreeSet<usize>,
-    /// Since when the parts of one of its limits have been too small.
+    /// Since when the allotments of one of its limits have been too small.
     starved_since: Option<Stamp>,
 }
 
@@ -42,9 +45,10 @@ struct Waiter<W> {
 pub(super) struct Pass<W> {
     /// The takes that have left the queue, each with whether it was debited. The others need an ordinary claim.
     pub(super) finished: Vec<(Take, W, bool)>,
-    /// What the first take of each line is waiting for.
+    /// The shortages of the first take in each line.
     pub(super) shortages: Vec<(Ticket, Shortage)>,
-    /// The limits whose parts stayed too small for so long that a take fell back to an ordinary claim.
+    /// The limits whose allotments stayed too small for so long that a take fell back to an
+    /// ordinary claim.
     pub(super) starved: BTreeSet<String>,
 }
 
@@ -96,7 +100,7 @@ impl<W> TakeQueue<W> {
         self.waiters.is_empty()
     }
 
-    /// Calls `attempt` for each take whose turn it is.
+    /// Calls `attempt` for each take at the head of a line, in order.
     pub(super) fn serve(
         &mut self,
         now: Stamp,

@@ -1,4 +1,5 @@
-//! An acquisition that waits for a kept claim, or for one that the program has ordered. Tested by `tests/it/sdk/reuse.rs`.
+//! The task of an acquisition that is waiting for a pooled claim to be returned or granted. Tested
+//! by `tests/it/sdk/reuse.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use crate::data::AcquireError;
 use crate::engine::Counted;
 use crate::hold::{Hold, Intent};
 
-/// How long an acquisition waits before a claim is ordered. A claim in use may become free in that time, and acquisitions
-/// that begin together can share one order.
+/// How long an acquisition waits before a claim is ordered. A borrowed claim may be returned in
+/// that time, and acquisitions that start together can share one order.
 const ORDER_AFTER: Duration = Duration::from_millis(2);
 
 struct Waiting {
@@ -21,13 +22,13 @@ struct Waiting {
     counted: Counted,
     hold: Arc<Hold>,
     pool: Arc<str>,
-    /// Its number in the queue of its pool.
+    /// The acquisition's ticket in its pool's queue.
     ticket: u64,
     caller: Caller,
 }
 
 impl Kept {
-    /// Begins an acquisition that waits in the queue of its pool.
+    /// Starts an acquisition that waits in its pool's queue.
     pub(crate) fn wait(
         self: &Arc<Self>,
         request: AcquireRequest,
@@ -72,7 +73,7 @@ impl Waiting {
             Some(Err(error)) => self.caller.fail(error),
             None if self.kept.shelf().leave(&self.pool, self.ticket) => {}
             None => {
-                // It got a claim at this moment. The caller has gone, so the claim goes back.
+                // A claim arrived just as the caller gave up, so return it to the pool.
                 if let Ok(Ok(kept)) = served.try_recv() {
                     self.kept.put_back(kept);
                 }

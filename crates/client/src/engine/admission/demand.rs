@@ -26,7 +26,7 @@ pub(super) struct Terms {
 }
 
 impl Demand {
-    /// Returns the demand of a plan of a client in this namespace.
+    /// Returns the demand of `plan`, for a client in `namespace`.
     pub(super) fn of(plan: &Plan, namespace: &str) -> Self {
         let spec = &plan.spec;
         let is_take = spec.kind == ClaimKind::RateLimit;
@@ -54,9 +54,11 @@ impl Demand {
         }
     }
 
-    /// Returns whether a claim with this demand can be granted whenever one with the `other` demand can.
+    /// Returns whether a claim with this demand can be granted whenever one with the `other` demand
+    /// can.
     ///
-    /// A claim that tries once needs its own response from the controller, so nothing stands in for it.
+    /// A try-once claim needs its own response from the controller, so no other claim can
+    /// substitute for it.
     pub(super) fn is_within(&self, other: &Self) -> bool {
         let fits = |(key, amount)| other.amounts.get(key).is_some_and(|it| it >= amount);
         self.terms == other.terms && !self.terms.tries_once && self.amounts.iter().all(fits)

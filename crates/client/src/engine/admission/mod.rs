@@ -25,7 +25,7 @@ struct State {
     wakers: HashMap<Rank, Arc<Notify>>,
 }
 
-/// A request's entry in the admission queue. Dropping it lets the next request in.
+/// A request's entry in the admission queue. Dropping it admits the next request.
 #[derive(Debug)]
 pub(crate) struct Permit {
     state: Arc<Mutex<State>>,
@@ -35,7 +35,7 @@ pub(crate) struct Permit {
 }
 
 impl Admission {
-    /// Enqueues a request of a client in this namespace.
+    /// Enqueues a request from a client in `namespace`.
     pub(crate) fn enqueue(&self, plan: &Plan, namespace: &str, clock: Arc<dyn Clock>) -> Permit {
         let demand = Demand::of(plan, namespace);
         let changed = Arc::new(Notify::new());

@@ -2,7 +2,7 @@
 //!
 //! A pending claim *covers* a request if it has at least the same priority and needs no more of anything. The controller
 //! would grant that claim first, so the request loses nothing by waiting in the process. A request that is not covered
-//! might be granted now, and keeping it back could stall or deadlock the application.
+//! might be granted now, and delaying it could stall or deadlock the application.
 //!
 //! 1. A limit never has more than [`PENDING_MAX`] pending claims.
 //! 2. Below that, a request is *eligible* if it is not covered, or if each of its limits has fewer than
@@ -36,11 +36,11 @@ pub(super) struct Rank {
 /// The state of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
-    /// It is waiting in the process.
+    /// Waiting in the process.
     Queued,
-    /// It may have a pending claim.
+    /// Allowed to have a pending claim.
     Admitted,
-    /// It has to withdraw its claim, which counts as pending until then.
+    /// Required to withdraw its claim, which counts as pending until then.
     Preempted,
 }
 

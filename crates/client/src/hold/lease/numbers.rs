@@ -1,28 +1,29 @@
-//! The numbers of a claim's renewals, and which of them this process has sent.
+//! Renewal sequence numbers, and which of them this process has sent.
 //!
-//! A machine can be copied while a program holds a claim. Both copies have the same session, so only these numbers tell them
-//! apart: the server applies a renewal or a release only if the claim still shows the last number that its sender knows.
+//! A machine can be cloned while a process holds a claim. Both clones have the same session, so
+//! only these numbers distinguish them: the server applies a renewal or release only if the claim
+//! still has the last number that the sender observed.
 
 use std::collections::BTreeMap;
 
 use crate::data::Stamp;
 
-/// Most numbers that are remembered because the claim may still show them.
+/// Maximum number of outstanding sequence numbers to track.
 const SENT_MAX: usize = 64;
 
-/// The numbers that a holder has sent, and the last one that the claim has shown.
+/// The sequence numbers that a holder has sent, and the last one observed on the claim.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Numbers {
     shown: i64,
     last: i64,
-    /// Numbers that the claim may still show, and when they were sent.
+    /// Numbers that may still appear on the claim, and when each was sent.
     sent: BTreeMap<i64, Stamp>,
-    /// Highest number that was dropped from `sent`. Nothing can be said of lower ones.
+    /// The highest number evicted from `sent`. Nothing is known about numbers up to this one.
     dropped: i64,
 }
 
 impl Numbers {
-    /// Begins with the number that the claim shows.
+    /// Starts from the claim's current sequence number.
     pub(crate) fn new(shown: i64) -> Self {
         Self {
             shown,
@@ -31,12 +32,12 @@ impl Numbers {
         }
     }
 
-    /// The last number that the claim has shown.
+    /// Returns the last number observed on the claim.
     pub(crate) fn shown(&self) -> i64 {
         self.shown
     }
 
-    /// Notes that a renewal is sent now, and returns its number.
+    /// Records that a renewal is being sent, and returns its number.
     pub(super) fn send(&mut self, now: Stamp) -> i64 {
         self.last = self.last.saturating_add(1);
         self.sent.insert(self.last, now);
@@ -46,17 +47,19 @@ impl Numbers {
         self.last
     }
 
-    /// When the renewal with this number was sent.
+    /// Returns when the renewal with this number was sent.
     pub(super) fn sent_at(&self, number: i64) -> Option<Stamp> {
         self.sent.get(&number).copied()
     }
 
-    /// The server has refused the renewal with this number, so the claim never shows it as ours.
+    /// Records that the server rejected this renewal, so its number can no longer appear on the
+    /// claim as ours.
     pub(super) fn refuse(&mut self, number: i64) {
         self.sent.remove(&number);
     }
 
-    /// Notes the number that the claim shows. Returns whether it is of this process; a copy of it has sent any other.
+    /// Records the number observed on the claim. Returns false if this process did not send it,
+    /// which means that a clone did.
     pub(crate) fn show(&mut self, number: i64) -> bool {
         if number <= self.shown {
             return true;
