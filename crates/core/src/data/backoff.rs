@@ -1,22 +1,23 @@
-//! Pauses between tries: exponential, bounded, spread by who is trying.
+//! Capped exponential backoff with deterministic jitter.
 //!
-//! The spread is a hash of the name, not a random number: the ledger is deterministic, and different
-//! objects still do not retry in step.
+//! The jitter is a hash of the object's name instead of a random number. This keeps the ledger
+//! deterministic, and still prevents different objects from retrying in lockstep.
 
 use super::bounds::{BACKOFF_MAX, BACKOFF_MIN, UNANSWERED_BACKOFF_MAX};
 use super::time::Span;
 
-/// The pause after a refusal, before try number `tries + 1`: doubling from [`BACKOFF_MIN`] to [`BACKOFF_MAX`].
+/// Returns the delay before attempt `failures + 1` after a rejection. Doubles from [`BACKOFF_MIN`]
+/// to [`BACKOFF_MAX`].
 pub(crate) fn back_off(tries: u32, name: &str) -> Span {
     doubled(tries, name, BACKOFF_MAX)
 }
 
-/// The pause if no answer came: doubling from [`BACKOFF_MIN`] to [`UNANSWERED_BACKOFF_MAX`].
+/// Returns the delay after a timeout. Doubles from [`BACKOFF_MIN`] to [`UNANSWERED_BACKOFF_MAX`].
 pub(crate) fn back_off_unanswered(tries: u32, name: &str) -> Span {
     doubled(tries, name, UNANSWERED_BACKOFF_MAX)
 }
 
-/// Doubles up to the longest, and adds up to a quarter by the hash (FNV-1a) of the name.
+/// Doubles the delay up to `max`, then adds up to 25% jitter from the FNV-1a hash of `name`.
 fn doubled(tries: u32, name: &str, longest: Span) -> Span {
     let doubled = BACKOFF_MIN
         .0

@@ -1,33 +1,34 @@
-//! The part of a `SlotClaim` that the ledger sees beside the request, as plain data.
+//! The claim-specific part of a request.
 //!
-//! The shell parses it. It has only durations and numbers: the times in a claim are for people, and the ledger never
-//! compares them with a clock. `request/claim.rs` and `request/lease.rs` decide; tested through them.
+//! The shell parses it from a `SlotClaim`. It contains no timestamps: those in a claim are
+//! informational, and the ledger never compares them with a clock. The logic is in
+//! `request/claim.rs` and `request/claim_expiry.rs`.
 
 use super::bounds::EXPIRY_MARGIN;
 use super::ids::{Name, Uid};
 use super::object::Decay;
 use super::time::Span;
 
-/// Phase of a claim, as its status has it.
+/// The `status.phase` of a claim.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum ClaimPhase {
-    /// It waits.
+    /// The claim is waiting.
     #[default]
     Pending,
-    /// Its holder has been told that it holds.
+    /// The claim holds its slots.
     Granted,
-    /// It was refused on arrival.
+    /// The claim was denied on arrival.
     Denied,
-    /// Its timeout has passed.
+    /// The claim timed out while waiting.
     TimedOut,
-    /// The controller has taken it away from its holder.
+    /// The controller revoked the claim.
     Revoked,
-    /// Its holder has given it back.
+    /// The holder released the claim.
     Released,
 }
 
 impl ClaimPhase {
-    /// One word, as in the API.
+    /// Returns the name used in the API.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Pending => "Pending",
@@ -39,7 +40,7 @@ impl ClaimPhase {
         }
     }
 
-    /// No other phase follows it.
+    /// Returns `true` if this is a terminal phase.
     pub const fn is_final(self) -> bool {
         match self {
             Self::Pending | Self::Granted => false,
@@ -48,23 +49,23 @@ impl ClaimPhase {
     }
 }
 
-/// Why a claim was taken away from its holder.
+/// The reason a claim was revoked.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RevokeReason {
-    /// Its lease ran out: its holder's own deadline has passed.
+    /// The lease expired, so the holder's own deadline has already passed.
     Expired,
-    /// The pod in `spec.podRef` has provably ended, and its holder with it.
+    /// The pod in `spec.podRef` is confirmed to have terminated, and the holder with it.
     PodEnded,
-    /// The pod in `spec.podRef` is gone, without proof that it has ended.
+    /// The pod in `spec.podRef` is gone, but its termination is not confirmed.
     PodGone,
-    /// It was held for the longest time that is allowed.
+    /// The maximum hold time was reached.
     MaxHold,
-    /// An operator freed its slots.
+    /// An operator released the slots.
     ReleasedByOperator,
 }
 
 impl RevokeReason {
-    /// One word, as in the API.
+    /// Returns the name used in the API.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Expired => "Expired",
@@ -76,41 +77,43 @@ impl RevokeReason {
     }
 }
 
-/// The fields that only a claim has.
+/// The fields of a request that only a claim has.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ClaimView {
-    /// Its phase.
+    /// The current phase.
     pub phase: ClaimPhase,
-    /// Number of its last renewal.
+    /// The sequence number of the latest renewal.
     pub seq: u64,
-    /// Its status says why it waits, or how it ended: it was written since it was created.
+    /// Whether the status has been written since creation, with the reason the claim is waiting or
+    /// has finished.
     pub explained: bool,
-    /// Its holder has released it, for good.
+    /// Whether the holder has released the claim. This is irreversible.
     pub release: bool,
-    /// It was revoked when its holder could not use its slots any more: its lease had run out, or its pod had ended.
+    /// Whether the holder could no longer use its slots when the claim was revoked, because its
+    /// lease had expired or its pod had terminated.
     pub expired: bool,
-    /// How long a grant lasts without a renewal, if the claim says so.
+    /// The requested lease duration, if any.
     pub lease: Option<Span>,
-    /// How long it may hold at most.
+    /// The maximum hold time, if any.
     pub hold_max: Option<Span>,
-    /// Uid and name of the pod in `spec.podRef`. The claim ends with that pod.
+    /// The UID and name of the pod in `spec.podRef`. The claim is revoked when that pod terminates.
     pub pod: Option<(Uid, Name)>,
-    /// The terms that were fixed when it was granted.
+    /// The lease terms fixed at grant time.
     pub terms: Option<Terms>,
-    /// Set if its program uses the grant for one acquisition after the other.
+    /// Set if the client reuses the grant for successive acquisitions.
     pub reuse: Option<Reuse>,
-    /// One process after the other may hold its grant.
+    /// Whether another process may take over the grant.
     pub takeover: bool,
 }
 
 impl ClaimView {
-    /// For what its grant needs several fencing tokens, if it does.
+    /// Returns the reason the grant needs multiple fencing tokens, if it does.
     pub(crate) fn purpose(&self) -> Option<ReusePurpose> {
         let takeover = self.takeover.then_some(ReusePurpose::Takeover);
         self.reuse.as_ref().map(|reuse| reuse.purpose).or(takeover)
     }
 
-    /// It was granted a shorter lease than it asks for: a limit allows no longer one.
+    /// Returns `true` if a limit capped the lease at less than the requested duration.
     pub fn has_shorter_lease(&self) -> bool {
         let granted = self.terms.map(|terms| terms.lease);
         self.lease
@@ -118,24 +121,25 @@ impl ClaimView {
     }
 }
 
-/// A claim whose grant serves one acquisition after the other, until another request waits.
+/// The settings of a claim that serves successive acquisitions until another request is waiting.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Reuse {
-    /// The program to which it belongs: the namespace and the session of the claim.
+    /// The owning client, identified by the claim's namespace and session.
     pub program: Name,
-    /// What it is used for.
+    /// The purpose of the reuse.
     pub purpose: ReusePurpose,
-    /// How many acquisitions may use it at the same time, each with all that the claim asks for. While the claim
-    /// waits, this is the most that it can get. Once it is granted, this is what its program keeps.
+    /// The number of acquisitions that may use the claim concurrently, each with the full requested
+    /// amount. While the claim is waiting, this is the maximum it can get. Once it is granted, this
+    /// is the number that the client retains.
     pub copies: u32,
-    /// How many of these its program was asked to keep at most.
+    /// The number of copies that the client may retain after a recall.
     pub allowed: u32,
-    /// If it has a part of a rate: how fast slots come back to it, once it is granted.
+    /// For a granted rate allotment, its refill rate.
     pub comes_back: Option<Decay>,
 }
 
 impl Reuse {
-    /// A claim of this program that one acquisition uses at a time.
+    /// Creates the settings for a claim with a single copy.
     pub fn new(program: Name, purpose: ReusePurpose) -> Self {
         Self {
             program,
@@ -146,41 +150,43 @@ impl Reuse {
         }
     }
 
-    /// How many acquisitions may start to use it now.
+    /// Returns the number of copies available to new acquisitions.
     pub fn usable(&self) -> u32 {
         self.copies.min(self.allowed)
     }
 }
 
-/// What a reused claim is used for.
+/// The purpose of a reusable claim.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ReusePurpose {
-    /// Each acquisition holds its slots.
+    /// Each acquisition holds the claim's slots.
     Hold,
-    /// Its program takes from the slots of the claim as from a limit with decay, and holds nothing.
+    /// The claim is a rate allotment: the client consumes its slots like those of a limit with
+    /// decay.
     Rate,
-    /// One process after the other holds its slots.
+    /// Successive processes hold the claim's slots.
     Takeover,
 }
 
-/// The terms that a grant fixes for a claim. Later edits of a limit do not change them.
+/// The lease terms of a claim, fixed at grant time. Later changes to a limit do not affect them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Terms {
-    /// How long it lasts without a renewal.
+    /// How long the lease lasts without a renewal.
     pub lease: Span,
-    /// How long slots stay taken after the lease has run out.
+    /// How long the slots remain occupied after the lease expires.
     pub lock_delay: Span,
 }
 
 impl Terms {
-    /// How long a controller waits for a renewal before the lease counts as expired: five per cent longer than the
-    /// lease. The holder itself counts ten per cent less than the lease (docs/internals/design.md 5.5).
+    /// Returns how long the controller waits for a renewal before it treats the lease as expired:
+    /// the lease duration plus 5%. The holder uses the lease duration minus 10%
+    /// (docs/internals/design.md 5.5).
     pub const fn expiry(self) -> Span {
         Span(self.lease.0.saturating_add(self.lease.0 / EXPIRY_MARGIN))
     }
 
-    /// How long the slots stay taken when the claim is gone or was revoked, and its holder may not know that. In
-    /// whole seconds, because a status has no smaller unit.
+    /// Returns how long the slots remain occupied after the claim is deleted or revoked without its
+    /// holder necessarily knowing. Rounded up to whole seconds, the resolution of a status.
     pub const fn linger(self) -> Span {
         let whole = self.expiry().0.saturating_add(self.lock_delay.0);
         Span(whole.div_ceil(1000).saturating_mul(1000))

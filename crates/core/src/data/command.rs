@@ -1,4 +1,4 @@
-//! Everything that can happen to the ledger, as plain data.
+//! The ledger's inputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,228 +8,235 @@ use super::limit_key::{LimitKey, LimitKind};
 use super::object::LimitObject;
 use super::view::{End, RequestView};
 
-/// Something that happened outside.
+/// An external event for the ledger to handle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// A watch showed a version of a limit or lock.
+    /// The watch delivered a version of a limit or lock.
     LimitSeen(Box<LimitObject>),
-    /// A watch showed the deletion of a limit or lock, with its final state.
+    /// The watch delivered the deletion of a limit or lock, with its final state.
     LimitDeleted(Box<LimitObject>),
-    /// A watch has listed all limits or locks again.
+    /// The watch relisted all limits or all locks.
     LimitsListed {
-        /// Which kind.
+        /// The kind that was listed.
         kind: LimitKind,
-        /// Which namespace was listed; `None`: all.
+        /// The namespace that was listed, or `None` for all namespaces.
         scope: Option<Name>,
-        /// All listed objects. A missing one is probably gone, which a live read has to show.
+        /// The listed objects. A missing object is probably deleted, which a live read must
+        /// confirm.
         objects: Vec<LimitObject>,
     },
-    /// A watch showed a version of a pod.
+    /// The watch delivered a version of a request.
     RequestSeen(Box<RequestView>),
-    /// A watch no longer shows a pod; this is its last state. That proves nothing by itself: a user may have removed
-    /// our label.
+    /// A request left the watch in this state. This does not prove deletion, because a user may
+    /// have removed our label.
     RequestVanished(Box<RequestView>),
-    /// A watch lists again, and this is one of the listed pods. A version older than the known one may mean that a
-    /// backup was restored.
+    /// One item of a relist of requests. A version older than the known one may indicate a restore
+    /// from backup.
     RequestRelisted(Box<RequestView>),
-    /// A watch has listed all pods again, and has shown each of them by [`Command::RequestRelisted`].
+    /// A relist is complete. Each item was delivered as [`Command::RequestRelisted`].
     RequestsRelisted {
-        /// Pods, claims or Jobs.
+        /// The kind that was listed.
         kind: HolderKind,
-        /// Which namespace was listed; `None`: all.
+        /// The namespace that was listed, or `None` for all namespaces.
         scope: Option<Name>,
-        /// All listed requests. A missing one may be gone, which a live read has to show.
+        /// The listed requests. A missing request may be deleted, which a live read must confirm.
         present: BTreeSet<Uid>,
     },
-    /// Labels of a namespace; `None` when it is gone.
+    /// The watch delivered a namespace or its deletion.
     NamespaceSeen {
-        /// The namespace.
+        /// The name of the namespace.
         name: Name,
-        /// Its labels.
+        /// The namespace's labels, or `None` if it was deleted.
         labels: Option<BTreeMap<Name, Name>>,
     },
-    /// Whether the admission policies are in force.
+    /// The result of checking the admission policies.
     GuardsSeen {
-        /// The policies that are not in force, separated by commas. Empty: all are in force.
+        /// Comma-separated policies that are not enforced. Empty if all are.
         missing: Arc<str>,
     },
-    /// Whether the CRDs of the server are as new as this version.
+    /// The result of checking that the installed CRDs are up to date.
     CrdsSeen {
-        /// What the CRDs lack, separated by commas. Empty: nothing.
+        /// Comma-separated list of what the CRDs lack. Empty if they are up to date.
         lacking: Arc<str>,
     },
-    /// All watches have listed once, and this process leads: decisions may begin. Sent again when the epoch was
-    /// raised.
+    /// This process is the leader and all watches have synced, so the ledger may start making
+    /// decisions. Sent again when the epoch is raised.
     Lead {
-        /// Number of the term.
+        /// The number of the leadership term.
         epoch: Epoch,
     },
-    /// How a status write ended.
+    /// A status write completed.
     StatusWritten {
-        /// Of which limit.
+        /// The limit that was written.
         limit: LimitKey,
-        /// Which write.
+        /// The ID of the write.
         batch: Batch,
-        /// How.
+        /// The result of the write.
         outcome: WriteOutcome,
     },
-    /// What a live read of a limit found.
+    /// A live read of a limit completed.
     LimitRead {
-        /// Which limit.
+        /// The limit that was read.
         limit: LimitKey,
-        /// The object, its absence, or no answer.
+        /// The result of the read.
         found: Found<Box<LimitObject>>,
     },
-    /// How a patch of a pod ended.
+    /// A patch of a request completed.
     RequestPatched {
-        /// Which request.
+        /// The UID of the request.
         uid: Uid,
-        /// What was asked.
+        /// The kind of patch.
         patch: PatchKind,
-        /// How it ended.
+        /// The result of the patch.
         outcome: PatchOutcome,
     },
-    /// What a live read of a pod found. Another uid under the name is absence.
+    /// A live read of a request completed. An object with the same name but another UID counts as
+    /// absent.
     RequestRead {
-        /// Which request.
+        /// The UID of the request.
         uid: Uid,
-        /// The pod, its absence, or no answer.
+        /// The result of the read.
         found: Found<Box<RequestView>>,
     },
-    /// Answer to [`super::Effect::ListRequests`].
+    /// The response to [`super::Effect::ListRequests`].
     RequestsListed {
-        /// Which question.
+        /// The correlation ID from the effect.
         ticket: u64,
-        /// A consistent list of all pods; `None` when the list failed.
+        /// A consistent list of all requests, or `None` if the list failed.
         listed: Option<Vec<RequestView>>,
     },
-    /// What a live read of a node found.
+    /// A live read of a node completed.
     NodeRead {
-        /// Which node.
+        /// The name of the node.
         node: Name,
-        /// The node is gone or tainted out-of-service, so nothing runs there. `None`: no answer.
+        /// Whether the node is deleted or tainted out-of-service, so that nothing runs on it.
+        /// `None` if the read failed.
         out_of_service: Option<bool>,
     },
-    /// How the creation, update or deletion of a derived limit ended.
+    /// The creation, update or deletion of a derived limit completed.
     ChildWritten {
-        /// Which derived limit.
+        /// The derived limit.
         limit: LimitKey,
-        /// How.
+        /// The result of the write.
         outcome: ChildOutcome,
     },
-    /// How the deletion of a claim that has ended went.
+    /// The deletion of a finished claim completed.
     ClaimDeleted {
-        /// Which claim.
+        /// The UID of the claim.
         uid: Uid,
-        /// How.
+        /// The result of the deletion.
         outcome: PatchOutcome,
     },
-    /// What a live read found of the pod in the `spec.podRef` of a claim.
+    /// A live read of the pod in a claim's `spec.podRef` completed.
     HolderPodRead {
-        /// Which claim.
+        /// The UID of the claim.
         uid: Uid,
-        /// Whether the pod has ended, its absence (or another uid), or no answer.
+        /// The pod's termination state. A pod with another UID counts as absent.
         found: Found<End>,
     },
-    /// What a list of the pods of a deleted Job found.
+    /// A list of a deleted Job's pods completed.
     JobPodsRead {
-        /// Which Job.
+        /// The UID of the Job.
         job: Uid,
-        /// One of them may still run. `None`: no answer.
+        /// Whether any pod may still be running. `None` if the list failed.
         running: Option<bool>,
     },
-    /// Nothing but time has passed.
+    /// Time has passed.
     Tick,
 }
 
-/// How a status write ended.
+/// The result of a status write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteOutcome {
-    /// Applied; the object as the server answered.
+    /// The write was applied. Contains the object from the response.
     Applied(Box<LimitObject>),
-    /// Refused: the object changed meanwhile, or a test of the patch failed.
+    /// The write was rejected because the object changed or a test operation of the patch failed.
     Conflict,
-    /// Refused by a rule of the API server (422), with its message.
+    /// The write failed validation (422). Contains the server's message.
     Invalid(String),
-    /// The object is gone.
+    /// The object does not exist.
     NotFound,
-    /// Refused for another reason (403, 413, …), with its message. Not applied.
+    /// The write was rejected for another reason, such as 403 or 413. Contains the server's
+    /// message.
     Refused(String),
-    /// The API server is overloaded and did nothing. The pause that it asked for is over.
+    /// The API server is overloaded and did not apply the write. Its `Retry-After` delay has
+    /// already elapsed.
     Busy,
-    /// No answer, or one that says nothing: the write may be applied, now or later, or never.
+    /// There was no conclusive response. The write may have been applied, and may still be applied
+    /// later.
     Unknown,
 }
 
-/// What a live read found.
+/// The result of a live read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found<T> {
-    /// The object.
+    /// The object exists.
     Present(T),
-    /// It is not there.
+    /// The object does not exist.
     Absent,
-    /// No answer, or a refusal: says nothing.
+    /// The read timed out or was rejected, which proves nothing.
     Unknown,
 }
 
-/// What a patch of a pod was for.
+/// The purpose of a request patch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum PatchKind {
-    /// Remove the gate, write the record.
+    /// Removes the gate and writes the grant record.
     OpenGate,
-    /// Raise the attempt.
+    /// Raises the attempt.
     RaiseAttempt,
-    /// Take our finalizer off.
+    /// Removes our finalizer.
     StripFinalizer,
-    /// Put our label back on.
+    /// Restores our label.
     Label,
-    /// Set the phase to Failed after a time-out.
+    /// Sets the phase to `Failed` after a timeout.
     Fail,
-    /// Revoke a claim.
+    /// Revokes a claim.
     Revoke,
-    /// Ask for the slots of a claim that its program reuses.
+    /// Recalls the slots of a pooled claim.
     Recall,
-    /// Write that a claim was given back.
+    /// Marks a claim as released.
     Finish,
-    /// Write on a claim why it waits.
+    /// Records on a claim why it is waiting.
     Explain,
 }
 
-/// Former names.
+/// Deprecated aliases.
 #[allow(non_upper_case_globals)]
 impl PatchKind {
-    /// Removing the gate.
-    #[deprecated(note = "it is called `OpenGate`")]
+    /// Alias of [`Self::OpenGate`].
+    #[deprecated(note = "renamed to `OpenGate`")]
     pub const Reveal: Self = Self::OpenGate;
-    /// Raising the attempt.
-    #[deprecated(note = "it is called `RaiseAttempt`")]
+    /// Alias of [`Self::RaiseAttempt`].
+    #[deprecated(note = "renamed to `RaiseAttempt`")]
     pub const Bump: Self = Self::RaiseAttempt;
 }
 
-/// How a patch of a pod ended.
+/// The result of a request patch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PatchOutcome {
-    /// Applied; the pod as the server answered.
+    /// The patch was applied. Contains the object from the response.
     Applied(Box<RequestView>),
-    /// Refused, by a failed test or by a policy: not applied. The message is for people.
+    /// The patch was rejected by a failed test operation or by a policy. The message is
+    /// informational.
     Refused(String),
-    /// The pod is gone (404, or another uid).
+    /// The object does not exist (404), or has another UID.
     Gone,
-    /// As [`WriteOutcome::Busy`].
+    /// See [`WriteOutcome::Busy`].
     Busy,
-    /// No answer: it may or may not be applied, now or later.
+    /// There was no response. The patch may have been applied, and may still be applied later.
     Unknown,
 }
 
-/// How a write to a derived limit ended.
+/// The result of a write to a derived limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChildOutcome {
-    /// Applied; the object as the server answered.
+    /// The write was applied. Contains the object from the response.
     Written(Box<LimitObject>),
-    /// Deleted.
+    /// The limit was deleted.
     Deleted,
-    /// Refused, or the object was not as expected: it has to be read.
+    /// The write was rejected or a precondition failed, so the object must be read again.
     Doubtful(String),
-    /// No answer: it may or may not be applied.
+    /// There was no response. The write may have been applied.
     Unknown,
 }

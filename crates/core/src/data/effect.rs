@@ -1,5 +1,5 @@
-//! Everything the ledger may ask for, as plain data. The shell is the code around the ledger that does all IO: it
-//! carries these effects out, and decides nothing.
+//! The ledger's outputs (sans-I/O). The shell, which is the I/O code around the ledger, executes
+//! these effects and makes no decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,133 +12,136 @@ use super::object::{Condition, Decay, LimitSpec, LimitState};
 use super::time::Micros;
 use super::view::{GrantedLease, RequestText};
 
-/// Something to be done outside.
+/// An I/O operation for the shell to execute.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Write a status; answered by [`super::Command::StatusWritten`].
+    /// Writes a status. Completed by [`super::Command::StatusWritten`].
     WriteStatus(Box<StatusWrite>),
-    /// Write the conditions of a limit whose status is not written otherwise. Best effort.
+    /// Writes only the conditions of a limit whose status is otherwise left untouched. Best effort.
     DescribeLimit(Box<LimitWords>),
-    /// Read a limit live; answered by [`super::Command::LimitRead`].
+    /// Reads a limit live. Completed by [`super::Command::LimitRead`].
     ReadLimit(LimitKey),
-    /// Patch a pod, a claim or a Job; answered by [`super::Command::RequestPatched`].
+    /// Patches a pod, claim or Job. Completed by [`super::Command::RequestPatched`].
     Patch(Box<RequestPatch>),
-    /// Read a pod, a claim or a Job live; answered by [`super::Command::RequestRead`].
+    /// Reads a pod, claim or Job live. Completed by [`super::Command::RequestRead`].
     ReadRequest {
-        /// Which request.
+        /// The UID of the request.
         uid: Uid,
-        /// What carries it.
+        /// The kind of the object.
         kind: HolderKind,
-        /// Where.
+        /// The namespace of the object.
         namespace: Name,
-        /// Under which name.
+        /// The name of the object.
         name: Name,
     },
-    /// List all pods, claims and Jobs consistently; answered by [`super::Command::RequestsListed`].
+    /// Takes a consistent list of all pods, claims and Jobs. Completed by
+    /// [`super::Command::RequestsListed`].
     ListRequests {
-        /// Comes back with the answer.
+        /// A correlation ID, echoed in the response.
         ticket: u64,
     },
-    /// Read a node live; answered by [`super::Command::NodeRead`].
+    /// Reads a node live. Completed by [`super::Command::NodeRead`].
     ReadNode(Name),
-    /// Create, update or delete a derived limit; answered by [`super::Command::ChildWritten`].
+    /// Creates, updates or deletes a derived limit. Completed by [`super::Command::ChildWritten`].
     WriteChild(Box<ChildWrite>),
-    /// Delete a claim that has ended; answered by [`super::Command::ClaimDeleted`].
+    /// Deletes a finished claim. Completed by [`super::Command::ClaimDeleted`].
     DeleteClaim(Box<ClaimDeletion>),
-    /// Read the pod in the `spec.podRef` of a claim; answered by [`super::Command::HolderPodRead`].
+    /// Reads the pod in a claim's `spec.podRef`. Completed by [`super::Command::HolderPodRead`].
     ReadHolderPod {
-        /// Which claim.
+        /// The UID of the claim.
         uid: Uid,
-        /// Where.
+        /// The namespace of the pod.
         namespace: Name,
-        /// Name of the pod.
+        /// The name of the pod.
         name: Name,
-        /// Its uid: another one under the name is absence.
+        /// The UID of the pod. A pod with the same name but another UID counts as absent.
         pod: Uid,
     },
-    /// List the pods of a Job that is gone; answered by [`super::Command::JobPodsRead`].
+    /// Lists the pods of a deleted Job. Completed by [`super::Command::JobPodsRead`].
     ReadJobPods {
-        /// Which Job: its pods say so in a label.
+        /// The UID of the Job, which its pods carry in a label.
         job: Uid,
-        /// Where.
+        /// The namespace of the Job.
         namespace: Name,
     },
-    /// Tell people. Best effort.
+    /// Emits a Kubernetes event. Best effort.
     Event(Box<Event>),
 }
 
-/// The deletion of a claim, on these preconditions.
+/// A conditional deletion of a claim.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimDeletion {
-    /// Which claim.
+    /// The UID of the claim.
     pub uid: Uid,
-    /// Where.
+    /// The namespace of the claim.
     pub namespace: Name,
-    /// Under which name.
+    /// The name of the claim.
     pub name: Name,
-    /// The version that was seen. The claim is deleted only if nothing was written on it since.
+    /// The last observed version. The claim is deleted only if it is still at this version.
     pub version: Version,
 }
 
-/// One status write.
+/// A conditional write of a limit's status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StatusWrite {
-    /// Of which limit.
+    /// The limit to write.
     pub limit: LimitKey,
-    /// Of which incarnation.
+    /// The UID of its incarnation.
     pub uid: Uid,
-    /// What makes it conditional.
+    /// The precondition.
     pub guard: Guard,
-    /// Its id.
+    /// The ID of this write.
     pub batch: Batch,
-    /// The whole status.
+    /// The complete new status.
     pub status: Arc<LimitState>,
 }
 
-/// The conditions of a limit whose status this version does not write: it cannot be read, or a newer version wrote it.
+/// A write of only the conditions, for a limit whose status is unparsable or was written by a newer
+/// version.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LimitWords {
-    /// Of which limit.
+    /// The limit to write.
     pub limit: LimitKey,
-    /// Of which incarnation.
+    /// The UID of its incarnation.
     pub uid: Uid,
-    /// Of which version.
+    /// The expected resource version.
     pub version: Version,
-    /// All of them.
+    /// The complete set of conditions.
     pub conditions: Arc<BTreeMap<Arc<str>, Condition>>,
 }
 
-/// What a status write is conditional on.
+/// The precondition of a status write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Guard {
-    /// The version it was computed from.
+    /// The resource version that the status was computed from.
     Version(Version),
-    /// Uid, generation and batch it was computed from: for objects that another writer keeps changing.
+    /// The UID, generation and batch that the status was computed from. Used for objects that
+    /// another writer keeps modifying.
     Tested {
-        /// Generation of the spec.
+        /// The generation of the spec.
         generation: i64,
-        /// Batch of the status.
+        /// The batch of the status.
         batch: Option<Batch>,
     },
 }
 
-/// One patch of a pod, a claim or a Job. Every patch tests the uid.
+/// A patch of a pod, claim or Job. Every patch tests the UID.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RequestPatch {
-    /// Which request.
+    /// The UID of the object.
     pub uid: Uid,
-    /// Where.
+    /// The namespace of the object.
     pub namespace: Name,
-    /// Under which name.
+    /// The name of the object.
     pub name: Name,
-    /// What carries the request.
+    /// The kind of the object.
     pub kind: HolderKind,
-    /// What to do.
+    /// The change to apply.
     pub action: RequestAction,
 }
 
 impl RequestPatch {
-    /// What this patch is for.
+    /// Returns the purpose of this patch.
     pub fn kind(&self) -> PatchKind {
         match self.action {
             RequestAction::OpenGate(_) => PatchKind::OpenGate,
@@ -158,171 +161,174 @@ impl RequestPatch {
     }
 }
 
-/// What a patch of a pod, a claim or a Job does.
+/// The change that a [`RequestPatch`] applies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RequestAction {
-    /// Test attempt, gate and everything the decision was made from; remove the gate, write the record.
+    /// Tests the attempt, the gate and all inputs of the decision, then removes the gate and writes
+    /// the grant record.
     OpenGate(Box<OpenGate>),
-    /// Test attempt and gate; raise the attempt.
+    /// Tests the attempt and the gate, then raises the attempt.
     RaiseAttempt {
-        /// The annotation as it was read.
+        /// The observed value of the annotation.
         from: Option<Name>,
-        /// Place of our gate in the list.
+        /// The index of our gate in the list.
         gate: u32,
         /// The new attempt.
         to: Attempt,
     },
-    /// Take our finalizer off this list.
+    /// Removes our finalizer.
     StripFinalizer {
-        /// All of them, as they were read.
+        /// The observed list of finalizers.
         finalizers: Arc<[Name]>,
     },
-    /// Put our label back on.
+    /// Restores our label.
     Label {
         /// Whether the object has any labels.
         labelled: bool,
     },
-    /// Test that the attempt is the last one; set the phase to Failed. A Job is started without a pod and with a deadline of a
-    /// second, so that the Job controller fails it.
+    /// Tests that the attempt is final, then sets the phase to `Failed`. A Job is instead resumed
+    /// with no pods and a one-second deadline, so that the Job controller fails it.
     Fail {
-        /// One word.
+        /// A CamelCase reason.
         reason: &'static str,
-        /// For people.
+        /// A human-readable message.
         message: Arc<str>,
     },
-    /// Write the status of a claim.
+    /// Patches the status of a claim.
     Claim(ClaimAction),
 }
 
-/// What a patch of a claim's status does. In the spec of a claim, only the renewals and the release can change, so
-/// nothing else of it is tested.
+/// A change to a claim's status. Renewal and release are the only mutable parts of a claim's spec,
+/// so the rest of the spec is not tested.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClaimAction {
-    /// Test Pending and the attempt; write Granted with what was granted.
+    /// Tests the `Pending` phase and the attempt, then writes `Granted` and the grant record.
     Grant {
-        /// The attempt granted.
+        /// The attempt being granted.
         attempt: Attempt,
-        /// The leases it is granted with: of all its copies together.
+        /// The granted leases, covering all copies.
         leases: Vec<GrantedLease>,
-        /// What the grant fixes.
+        /// The lease terms.
         terms: Terms,
-        /// The server's time, for people.
+        /// The time on the API server's clock. Informational.
         at: Micros,
-        /// For how many acquisitions it may be used.
+        /// The total number of acquisitions that may use the claim.
         uses: u32,
-        /// How many acquisitions may use it at the same time.
+        /// The number of acquisitions that may use the claim concurrently.
         copies: u32,
-        /// How fast slots come back to its program, if it has a part of a rate.
+        /// For a rate allotment, its refill rate.
         comes_back: Option<Decay>,
     },
-    /// Test Pending and the attempt; say why it waits.
+    /// Tests the `Pending` phase and the attempt, then records why the claim is waiting.
     Explain {
-        /// The attempt as it was read.
+        /// The observed attempt.
         attempt: Attempt,
-        /// One word.
+        /// A CamelCase reason.
         reason: &'static str,
-        /// One or two sentences.
+        /// A human-readable message.
         message: Arc<str>,
     },
-    /// Test Granted; ask the program to give slots back after the current uses.
+    /// Tests the `Granted` phase, then asks the client to release slots once their current
+    /// acquisitions finish.
     Recall {
-        /// How many acquisitions may use it at the same time from then on.
+        /// The number of copies that the client may retain.
         allowed: u32,
     },
-    /// Test Pending and the attempt; raise it.
+    /// Tests the `Pending` phase and the attempt, then raises the attempt.
     RaiseAttempt {
-        /// The attempt as it was read.
+        /// The observed attempt.
         from: Attempt,
-        /// The new one.
+        /// The new attempt.
         to: Attempt,
     },
-    /// Test Pending and the attempt; raise it to the last one and say that the claim gets nothing.
+    /// Tests the `Pending` phase and the attempt, then writes the final attempt and a terminal
+    /// phase.
     Refuse {
-        /// The attempt as it was read.
+        /// The observed attempt.
         from: Attempt,
         /// `Denied` or `TimedOut`.
         phase: ClaimPhase,
-        /// One word.
+        /// A CamelCase reason.
         reason: &'static str,
-        /// One sentence.
+        /// A human-readable message.
         message: Arc<str>,
     },
-    /// Test Granted and the renewal that was seen; write Revoked.
+    /// Tests the `Granted` phase and the latest observed renewal, then writes `Revoked`.
     Revoke {
-        /// Number of the last renewal that was seen.
+        /// The sequence number of the latest observed renewal.
         seq: u64,
-        /// Why: it says whether the holder may still use its slots.
+        /// The reason, which determines whether the holder may still be using its slots.
         reason: RevokeReason,
-        /// One sentence.
+        /// A human-readable message.
         message: Arc<str>,
     },
-    /// Test the phase; write Released.
+    /// Tests the phase, then writes `Released`.
     Finish {
-        /// The phase as it was read.
+        /// The observed phase.
         from: ClaimPhase,
-        /// The attempt as it was read.
+        /// The observed attempt.
         attempt: Attempt,
     },
 }
 
-/// What the patch that opens a gate tests and writes.
+/// The preconditions and contents of the patch that opens a gate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpenGate {
-    /// The annotations from which the grant was decided. The patch tests that they are unchanged.
+    /// The annotations that the grant was based on. The patch tests that they are unchanged.
     pub text: Arc<RequestText>,
-    /// The worker labels from which the grant was decided. The patch tests that they are unchanged.
+    /// The worker labels that the grant was based on. The patch tests that they are unchanged.
     pub labels: Vec<(Name, Option<Name>)>,
-    /// The attempt that is granted.
+    /// The attempt being granted.
     pub attempt: Attempt,
-    /// The leases with which it is granted.
+    /// The granted leases.
     pub leases: Vec<GrantedLease>,
-    /// The finalizers to which ours is added, because one of the limits releases slots only with proof.
+    /// The current finalizers, if ours must be added because a limit requires proof of termination.
     pub finalizers: Option<Arc<[Name]>>,
-    /// All leases that need proof say that the pod vanishes only after its end, so its kubelet may confirm the end by
-    /// itself.
+    /// Whether every lease that requires proof records that the pod vanishes only after it has
+    /// terminated. If so, confirmation can be left to the kubelet.
     pub is_confirmed_by_kubelet: bool,
 }
 
-/// One write to a derived limit.
+/// A write to a derived limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChildWrite {
-    /// Create it.
+    /// Creates the limit.
     Create {
-        /// Where.
+        /// The key of the derived limit.
         limit: LimitKey,
-        /// Its family.
+        /// The owning family.
         family: FamilyRef,
-        /// Its spec.
+        /// The desired spec.
         spec: LimitSpec,
     },
-    /// Correct its spec.
+    /// Updates the limit's spec.
     Update {
-        /// Where.
+        /// The key of the derived limit.
         limit: LimitKey,
-        /// Which incarnation.
+        /// The UID of its incarnation.
         uid: Uid,
-        /// Of which version.
+        /// The expected resource version.
         version: Version,
-        /// It was restored without its owner, which this write gives back.
+        /// Whether the limit was restored without its owner reference, which this write adds back.
         is_lost: bool,
-        /// Its family.
+        /// The owning family.
         family: FamilyRef,
-        /// Its spec.
+        /// The desired spec.
         spec: LimitSpec,
     },
-    /// Delete it, on these preconditions.
+    /// Deletes the limit if the preconditions hold.
     Delete {
-        /// Where.
+        /// The key of the derived limit.
         limit: LimitKey,
-        /// Which incarnation.
+        /// The UID of its incarnation.
         uid: Uid,
-        /// Of which version.
+        /// The expected resource version.
         version: Version,
     },
 }
 
 impl ChildWrite {
-    /// The derived limit this writes.
+    /// Returns the key of the derived limit.
     pub fn limit(&self) -> &LimitKey {
         match self {
             Self::Create { limit, .. }
@@ -332,51 +338,52 @@ impl ChildWrite {
     }
 }
 
-/// The family of a derived limit.
+/// A reference from a derived limit to its family.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FamilyRef {
-    /// Name of the family's object.
+    /// The name of the family.
     pub name: Name,
-    /// Its uid.
+    /// The UID of the family.
     pub uid: Uid,
-    /// Generation the derived spec was computed from.
+    /// The family generation that the derived spec was computed from.
     pub generation: i64,
-    /// Units that it gives this worker. The spec has others if a user has changed them.
+    /// The units that the family assigns to this worker. The spec differs if a user has overridden
+    /// them.
     pub units: Units,
 }
 
-/// An event for people.
+/// A Kubernetes event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// The object that it is about.
+    /// The involved object.
     pub about: About,
-    /// It needs attention.
+    /// Whether the event's type is `Warning`.
     pub warning: bool,
-    /// One word.
+    /// A CamelCase reason.
     pub reason: &'static str,
-    /// One or two sentences.
+    /// A human-readable message.
     pub note: String,
 }
 
-/// What an event is about.
+/// The involved object of an event (`regarding` in the Kubernetes API).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum About {
-    /// A pod, a claim or a Job.
+    /// A pod, claim or Job.
     Request {
-        /// What carries it.
+        /// The kind of the object.
         kind: HolderKind,
-        /// Which.
+        /// The UID of the object.
         uid: Uid,
-        /// Where.
+        /// The namespace of the object.
         namespace: Name,
-        /// Under which name.
+        /// The name of the object.
         name: Name,
     },
     /// A limit or lock.
     Limit {
-        /// Which.
+        /// The key of the limit.
         key: LimitKey,
-        /// Which incarnation.
+        /// The UID of its incarnation.
         uid: Uid,
     },
 }

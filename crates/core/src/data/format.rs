@@ -1,22 +1,23 @@
-//! The format of a status: the number in `schema`, which tells an older version of Sluice that it cannot read the
-//! status.
+//! Versioning of the status format. The `schema` field lets an older Sluice detect a status that it
+//! cannot read.
 //!
-//! Each status is written in the oldest format that can express its content. So an older version quarantines only the
-//! limits that use something new, and all others go on. The rules for changes are in docs/internals/design.md,
-//! "Formats". Tested in `controller/translate/format_tests.rs`, against what the first version reads.
+//! Each status is written with the lowest schema version that can represent it. An older Sluice
+//! therefore quarantines only the limits that use a new feature, and keeps serving the others. See
+//! "Formats" in docs/internals/design.md for the compatibility rules.
+//! `controller/translate/format_tests.rs` tests against the first version's parser.
 
 use super::bounds::STATUS_SCHEMA;
 use super::ids::HolderKind;
 use super::object::LimitState;
 
-/// The format of the first version.
+/// The initial schema version.
 const FIRST: i64 = 1;
-/// From this format on, a holder may be a whole Job.
+/// The schema version that added whole Jobs as holders.
 const JOBS: i64 = 2;
 
 impl LimitState {
-    /// The oldest format that can express this status. Content that no format can express needs a new number here,
-    /// and raises [`STATUS_SCHEMA`].
+    /// Returns the lowest schema version that can represent this status. Content that no existing
+    /// version can represent needs a new number here, and a higher [`STATUS_SCHEMA`].
     pub fn format(&self) -> i64 {
         if self.entries().any(|lease| lease.kind == HolderKind::Job) {
             JOBS
@@ -25,15 +26,15 @@ impl LimitState {
         }
     }
 
-    /// A newer version wrote it, in a format that is not known here.
+    /// Returns `true` if the status has a schema version that this code does not support.
     pub(crate) fn is_later(&self) -> bool {
         self.schema > STATUS_SCHEMA
     }
 }
 
-/// Why this version cannot use a status of a later format, and what helps.
+/// Returns the error message for a status with an unsupported schema version.
 pub fn later_format(schema: i64) -> String {
     format!(
-        "a newer version of Sluice wrote it in format {schema}, and this version reads up to format {STATUS_SCHEMA}: use the newer version"
+        "written in format {schema} by a newer version of Sluice, but this version only reads up to format {STATUS_SCHEMA}; use the newer version"
     )
 }

@@ -1,8 +1,7 @@
-//! The basic types of the ledger: identities, amounts, and numbers that only grow.
+//! Newtypes for identifiers, amounts and monotonic counters.
 //!
-//! Nothing here decides anything. Each newtype exists because confusing it with another one would be a bug that
-//! compiles: a uid is not a name, a token is not an attempt, units are not slots. Tested by the unit tests below and
-//! by everything that uses them.
+//! Each prevents a mix-up that would otherwise compile: a UID with a name, a token with an attempt,
+//! or units with slots.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -19,7 +18,7 @@ macro_rules! text {
         #[derive(Clone, Eq)]
         pub struct $name(Arc<str>);
 
-        // Most comparisons are of a text with itself, and the same address in memory means the same text.
+        // Most comparisons are between clones of one string, so check pointer equality first.
         impl PartialEq for $name {
             fn eq(&self, other: &Self) -> bool {
                 Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
@@ -48,7 +47,7 @@ macro_rules! text {
         }
 
         impl $name {
-            /// The text as it is on the wire.
+            /// Returns the string as it appears on the wire.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -93,36 +92,36 @@ macro_rules! text {
 }
 
 text! {
-    /// Identity of an object for its whole life; names are used again, uids are not.
+    /// The UID of an object. Unlike names, UIDs are never reused.
     Uid
 }
 text! {
-    /// A name or a namespace of an object, a worker, a label's key or value: text that means
-    /// nothing to the ledger beyond being equal or not.
+    /// An opaque string that the ledger only compares: an object name, a namespace, a worker, or a
+    /// label key or value.
     Name
 }
 text! {
-    /// Id of one status write: the id of the controller process plus a counter.
+    /// The ID of a status write: the controller's process ID plus a counter.
     Batch
 }
 
-/// Version of an object as the API server counts it. Comparable within one kind (KEP-5504).
+/// The resource version of an object. Comparable within one kind (KEP-5504).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Version(pub u128);
 
-/// What a holder is: which kind of object carries the request.
+/// The kind of object behind a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum HolderKind {
-    /// A pod, behind its scheduling gate.
+    /// A pod, which waits behind a scheduling gate.
     Pod,
-    /// A `SlotClaim`, renewed by a process.
+    /// A `SlotClaim`, which a process renews.
     Claim,
-    /// A `Job` as a whole, which is suspended while it waits.
+    /// A whole `Job`, which is suspended while it waits.
     Job,
 }
 
 impl HolderKind {
-    /// Its word in sentences.
+    /// Returns the lowercase name used in messages.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Pod => "pod",
@@ -132,33 +131,33 @@ impl HolderKind {
     }
 }
 
-/// How much of a limit one request takes.
+/// The amount that a request takes from one limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Amount {
-    /// This many slots of a limit, 1..=1,000,000.
+    /// Slots of a limit, in the range 1..=1,000,000.
     Slots(u32),
-    /// This many slots of a limit with decay, taken once and never held: they come back with time.
+    /// Slots of a limit with decay. They are consumed instead of held, and refill over time.
     Rate(u32),
-    /// A lock, together with other shared holders.
+    /// A shared lock.
     Shared,
-    /// A lock, alone.
+    /// An exclusive lock.
     Exclusive,
 }
 
-/// Room in a limit, in the limit's own units: slots for a limit; for a lock a shared holder takes one
-/// unit and an exclusive one all of [`LOCK_UNITS`], so that one rule of room serves both.
+/// The unit of capacity. For a limit, one unit is one slot. For a lock, a shared holder takes one
+/// unit and an exclusive holder takes [`LOCK_UNITS`], so the same capacity check works for both.
 pub type Units = u64;
 
-/// Units of a lock. Larger than any number of shared holders that fit in a status.
+/// The capacity of a lock. Larger than the number of shared holders that fit in a status.
 pub const LOCK_UNITS: Units = 1_000_000;
 
-/// All of them together, or the most that can be represented.
+/// Returns the saturating sum of `units`.
 pub(crate) fn sum(units: impl Iterator<Item = Units>) -> Units {
     units.fold(0, Units::saturating_add)
 }
 
 impl Amount {
-    /// The room this takes.
+    /// Returns the capacity that this amount takes.
     pub const fn units(self) -> Units {
         match self {
             Self::Slots(slots) | Self::Rate(slots) => slots as Units,
@@ -167,17 +166,17 @@ impl Amount {
         }
     }
 
-    /// It is taken once and never held: it comes back with time.
+    /// Returns `true` if the amount is consumed instead of held.
     pub const fn is_rate(self) -> bool {
         matches!(self, Self::Rate(_))
     }
 
-    /// The room that a holder of this keeps from others.
+    /// Returns the capacity that a holder of this amount occupies, which is 0 for a rate.
     pub(crate) const fn held(self) -> Units {
         if self.is_rate() { 0 } else { self.units() }
     }
 
-    /// This amount, `copies` times, up to the largest number that can be represented. A lock stays as it is.
+    /// Multiplies slots by `copies`, saturating on overflow. Returns a lock amount unchanged.
     pub fn times(self, copies: u32) -> Self {
         match self {
             Self::Slots(slots) => Self::Slots(slots.saturating_mul(copies)),
@@ -186,13 +185,13 @@ impl Amount {
         }
     }
 
-    /// Merges several mentions of one limit in a request: slots add up, and of two lock modes the stronger one
-    /// counts. `None`: the sum cannot be represented, or slots are mixed with a rate.
+    /// Merges two mentions of one limit in a request: slots are added, and the stronger lock mode
+    /// wins. Returns `None` on overflow, or if slots are mixed with a rate.
     pub fn merge(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::Slots(left), Self::Slots(right)) => left.checked_add(right).map(Self::Slots),
             (Self::Rate(left), Self::Rate(right)) => left.checked_add(right).map(Self::Rate),
-            // What is held and what comes back with time cannot be one lease.
+            // One lease cannot be both held and consumed.
             (Self::Slots(_), Self::Rate(_)) | (Self::Rate(_), Self::Slots(_)) => None,
             (Self::Exclusive, _) | (_, Self::Exclusive) => Some(Self::Exclusive),
             (Self::Shared, _) | (_, Self::Shared) => Some(Self::Shared),
@@ -200,43 +199,46 @@ impl Amount {
     }
 }
 
-/// Fencing token of a lease. It grows strictly for each limit or lock, even if that is created again. 0: the holder
-/// never had one.
+/// The fencing token of a lease. Strictly increasing per limit or lock, even across deletion and
+/// re-creation. 0 means that the holder never received a token.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Token(pub u64);
 
 impl Token {
-    /// Greatest token the API accepts: every JSON reader keeps integers up to here exactly.
+    /// The largest token that the API accepts. Every JSON parser represents integers up to this
+    /// value exactly.
     pub const MAX: Self = Self(1 << 52);
 
-    /// This token if it can be genuine, else zero. A genuine token is never far ahead of the server's clock.
+    /// Returns this token if it is plausible, or 0 otherwise. A genuine token is never far ahead of
+    /// the API server's clock.
     pub(crate) fn believed(self, latest: Micros) -> Self {
         let is_possible = self.0 <= latest.after(TOKEN_EVIDENCE_AHEAD_MAX).0;
         if is_possible { self } else { Self(0) }
     }
 }
 
-/// Number of a term of leadership; grows with every change of leader. 0: no leader has written yet.
+/// The number of a leadership term. Increases with every leader change. 0 means that no leader has
+/// written yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// Greatest epoch the API accepts.
+    /// The largest epoch that the API accepts.
     pub const MAX: Self = Self(1 << 52);
 }
 
-/// Number of the current try of a request. Raising it makes all older leases of the request void, and all older
-/// patches that open its gate.
+/// The attempt number of a request. Raising it invalidates the request's earlier leases and any
+/// earlier patch that would open its gate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Attempt {
-    /// 0, 1, 2, …; an absent annotation is 0.
+    /// A numbered attempt. A missing annotation means 0.
     Number(u32),
-    /// Last of all: the request gave up waiting and is never granted.
+    /// The final attempt: the request has stopped waiting and is never granted.
     TimedOut,
 }
 
 impl Attempt {
-    /// The next attempt; `None` after the last.
+    /// Returns the next attempt, or `None` if there is none.
     pub fn next(self) -> Option<Self> {
         match self {
             Self::Number(number) => number.checked_add(1).map(Self::Number),

@@ -1,12 +1,14 @@
-//! The part of a `Job` that the ledger sees beside the request, as plain data.
+//! The Job-specific part of a request.
 
-/// The part of a whole Job that pods and claims do not have.
+/// The fields of a request that only a whole Job has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct JobView {
-    /// `spec.suspend`: no pod of it is created, and those that run are stopped.
+    /// The value of `spec.suspend`. While it is set, no pods are created and running pods are
+    /// stopped.
     pub suspended: bool,
-    /// It runs, and never had a pod.
+    /// The Job is active but has never had a pod.
     pub lacks_pods: bool,
-    /// It was given up and resumed without a pod, so that the Job controller fails it.
+    /// The Job has stopped waiting and was resumed without pods, so that the Job controller fails
+    /// it.
     pub failing: bool,
 }

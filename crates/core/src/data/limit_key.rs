@@ -1,4 +1,4 @@
-//! The key of a limit or lock, and how people write it. Tested below.
+//! The key of a limit or lock, and its user-facing notation.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -7,17 +7,18 @@ use std::sync::Arc;
 
 use super::ids::Name;
 
-/// Whether it is a limit or a lock. The rules are the same for both, except for how much a lease takes.
+/// Distinguishes limits from locks. Both follow the same rules, except for the amount that a lease
+/// takes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum LimitKind {
     /// A `ConcurrencyLimit`, which has a number of slots.
     Limit,
-    /// A `Lock`: one exclusive holder or many shared ones.
+    /// A `Lock`, which has one exclusive holder or many shared holders.
     Lock,
 }
 
 impl LimitKind {
-    /// Its word in sentences.
+    /// Returns the lowercase name used in messages.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Limit => "limit",
@@ -26,21 +27,21 @@ impl LimitKind {
     }
 }
 
-/// The key of a limit or lock: its kind, namespace and name. The object with this key may be deleted and created
-/// again.
+/// The key of a limit or lock: its kind, namespace and name. A key outlives deletion and
+/// re-creation of the object.
 ///
-/// Shared, because keys are copied and compared more often than anything else.
+/// Reference-counted, because keys are cloned and compared more often than any other value.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct LimitKey(Arc<LimitPlace>);
 
-/// The place of a limit, as [`LimitKey`] shares it.
+/// The fields of a [`LimitKey`].
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LimitPlace {
-    /// Limit or lock.
+    /// Whether the object is a limit or a lock.
     pub kind: LimitKind,
-    /// Namespace of the object.
+    /// The namespace of the object.
     pub namespace: Name,
-    /// Name of the object (segments of the key joined by `--`).
+    /// The name of the object: the key's segments joined by `--`.
     pub name: Name,
 }
 
@@ -53,7 +54,7 @@ impl Deref for LimitKey {
 }
 
 impl Ord for LimitKey {
-    /// Copies of one key are compared by their address in memory, as `Arc` does it for `==`.
+    /// Short-circuits on pointer equality, as `Arc` does for `==`.
     fn cmp(&self, other: &Self) -> Ordering {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;
@@ -68,11 +69,11 @@ impl PartialOrd for LimitKey {
     }
 }
 
-/// What separates the segments of a key in an object's name.
+/// The separator between a key's segments in an object name.
 pub const SEGMENT_SEPARATOR: &str = "--";
 
 impl LimitKey {
-    /// The key of this place.
+    /// Creates a key.
     pub fn new(kind: LimitKind, namespace: Name, name: Name) -> Self {
         Self(Arc::new(LimitPlace {
             kind,
@@ -81,16 +82,17 @@ impl LimitKey {
         }))
     }
 
-    /// The derived limit of this family for one worker.
+    /// Returns the key of this family's derived limit for `worker`.
     pub fn child(&self, worker: &Name) -> Self {
         let name = format!("{}{SEGMENT_SEPARATOR}{worker}", self.name);
         Self::new(self.kind, self.namespace.clone(), name.into())
     }
 
-    /// The family and the worker, if this can be the key of a derived limit.
+    /// Returns the family and the worker, if this key has the form of a derived limit's key.
     pub fn parent(&self) -> Option<(Self, Name)> {
         let name = self.name.as_str();
-        // Most names have no separator, and a search for bytes finds that out faster than a search for a text.
+        // Most names contain no separator, and a byte scan detects that faster than a substring
+        // search.
         let separator = SEGMENT_SEPARATOR.as_bytes();
         let mut pairs = name.as_bytes().windows(separator.len());
         let at = pairs.rposition(|pair| pair == separator)?;
@@ -102,7 +104,7 @@ impl LimitKey {
         Some((key, worker.into()))
     }
 
-    /// What to write instead of a key such as `gpu:2`, or `2` alone, where that may be meant as two slots.
+    /// Returns a hint if a key such as `gpu:2` or `2` was probably meant as a slot count.
     pub fn meant_as_slots(&self) -> Option<String> {
         let is_number = |text: &Name| text.as_str().bytes().all(|it| it.is_ascii_digit());
         if self.kind == LimitKind::Lock {
@@ -111,7 +113,7 @@ impl LimitKey {
         if is_number(&self.name) {
             let slots = &self.name;
             return Some(format!(
-                "a number needs the name of a limit: write NAME={slots}"
+                "a slot count requires a limit name: write NAME={slots}"
             ));
         }
         let (family, slots) = self.parent().filter(|(_, slots)| is_number(slots))?;
@@ -119,7 +121,7 @@ impl LimitKey {
         Some(format!("for {slots} slots of {name} write {name}={slots}"))
     }
 
-    /// The lock with the name of this limit, or the limit with the name of this lock.
+    /// Returns the key of the lock with this limit's name, or vice versa.
     pub fn other_kind(&self) -> Self {
         let kind = match self.kind {
             LimitKind::Limit => LimitKind::Lock,
@@ -128,7 +130,7 @@ impl LimitKey {
         Self::new(kind, self.namespace.clone(), self.name.clone())
     }
 
-    /// As commands take it: `gpu`, `lock/deploy`, without its namespace.
+    /// Returns the command-line notation without the namespace, such as `gpu` or `lock/deploy`.
     pub fn short(&self) -> String {
         match self.kind {
             LimitKind::Limit => self.text(),
@@ -136,7 +138,7 @@ impl LimitKey {
         }
     }
 
-    /// The key as people write it: segments joined by `:`.
+    /// Returns the name as users write it, with segments joined by `:`.
     pub fn text(&self) -> String {
         self.name.as_str().replace(SEGMENT_SEPARATOR, ":")
     }

@@ -1,12 +1,12 @@
-//! Whether one name may be a misspelling of another. Pure; tested below.
+//! Typo detection for "did you mean" hints.
 
-/// Most characters in which the names may differ, at one place.
+/// Maximum length of the part in which the names differ.
 const DIFFERENT_MAX: usize = 2;
-/// Fewest characters that the names must share.
+/// Minimum combined length of the common prefix and suffix.
 const SHARED_MIN: usize = 3;
 
-/// Whether a name may be a misspelling of another one: they differ at one place, in at most two characters. Names that
-/// differ in their numbers only are different names, such as `gpu-1` and `gpu-2`.
+/// Returns `true` if `written` may be a typo of `meant`: the names differ in one run of at most two
+/// characters. Names that differ only in digits, such as `gpu-1` and `gpu-2`, do not count.
 pub fn is_misspelt(written: &str, meant: &str) -> bool {
     let same = |pair: &(u8, u8)| pair.0 == pair.1;
     let (left, right) = (written.as_bytes(), meant.as_bytes());

@@ -1,6 +1,6 @@
-//! What goes into the ledger and what comes out of it, as plain data, with the bounds that hold everywhere.
+//! Plain data types for the ledger's inputs and outputs, and its bounds.
 //!
-//! Decides nothing, and depends on nothing else in the ledger.
+//! This module makes no decisions and depends on no other module of the crate.
 
 pub(crate) mod backoff;
 pub mod bounds;

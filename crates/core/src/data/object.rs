@@ -1,7 +1,7 @@
-//! One version of a limit or lock as the ledger sees it, as plain data.
+//! The ledger's representation of one version of a limit or lock.
 //!
-//! The shell parses it. A part that could not be parsed arrives as a sentence in [`Parsed::Broken`], so that one bad
-//! object never stops the others.
+//! The shell parses the object. A part that fails to parse becomes [`Parsed::Broken`], so that one
+//! invalid object never affects the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use super::limit_key::{LimitKey, LimitKind};
 use super::selector::Admits;
 use super::time::{Micros, Span};
 
-/// A part of an object: understood, or broken with the reason.
+/// The result of parsing one part of an object.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Parsed<T> {
-    /// Understood.
+    /// The parsed value.
     Read(T),
-    /// Not understood; the sentence says why.
+    /// The parse error.
     Broken(Arc<str>),
 }
 
 impl<T> Parsed<T> {
-    /// The part, if it was understood.
+    /// Returns the value, or `None` if parsing failed.
     pub fn read(&self) -> Option<&T> {
         match self {
             Self::Read(part) => Some(part),
@@ -36,34 +36,34 @@ impl<T> Parsed<T> {
 /// One version of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LimitObject {
-    /// Where it is.
+    /// The kind, namespace and name.
     pub key: LimitKey,
-    /// Which incarnation.
+    /// The UID of this incarnation.
     pub uid: Uid,
-    /// Which version of it.
+    /// The resource version.
     pub version: Version,
-    /// Counts changes of the spec.
+    /// The generation of the spec.
     pub generation: i64,
-    /// Deletion was asked for.
+    /// Whether deletion has been requested.
     pub deleting: bool,
-    /// What its users ask for.
+    /// The configuration set by users.
     pub spec: Parsed<LimitSpec>,
-    /// What controllers wrote.
+    /// The state written by controllers.
     pub status: Parsed<Arc<LimitState>>,
-    /// The family from which this limit is derived, if it names one.
+    /// The family that this limit is derived from, if any.
     pub owner: Option<Owner>,
-    /// Holders whose leases an operator released by annotation.
+    /// Holders whose leases an operator has released by annotation.
     pub released: BTreeSet<Uid>,
-    /// The reason that an operator gave for setting it aside by annotation. Nothing is granted meanwhile, and running
-    /// holders are counted again afterwards.
+    /// The operator's reason, if the limit is quarantined by annotation. A quarantined limit grants
+    /// nothing, and recounts its running holders afterwards.
     pub set_aside: Option<Arc<str>>,
-    /// What is used outside Sluice, if that is reported.
+    /// The reported usage outside Sluice, if any.
     pub outside: Option<Outside>,
 }
 
 impl LimitObject {
-    /// What is used outside Sluice, if that counts here. A family has no slots of its own, and no slots of a rate or a lock can
-    /// be used elsewhere.
+    /// Returns the external usage if it counts against this limit. It does not for a family, which
+    /// has no slots itself, or for a rate limit or lock, which cannot be used externally.
     pub fn counted_outside(&self) -> Option<Outside> {
         let spec = self.spec.read()?;
         let counts = self.key.kind == LimitKind::Limit && spec.family.is_none();
@@ -71,17 +71,17 @@ impl LimitObject {
     }
 }
 
-/// The use of a limit outside Sluice, as it was last reported.
+/// The most recently reported usage of a limit outside Sluice.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Outside {
-    /// How many units.
+    /// The number of units in use.
     pub units: Units,
-    /// When they were counted, by the clock of the reporter.
+    /// The time of the measurement, by the reporter's clock.
     pub counted_at: Micros,
 }
 
 impl Outside {
-    /// The number in words, with its age if it is old.
+    /// Formats the usage for a message, including its age if the report is stale.
     pub fn describe(&self, now: Micros) -> String {
         let said = format!("{} used outside Sluice", self.units);
         let age = Span(now.0.saturating_sub(self.counted_at.0) / 1000);
@@ -95,40 +95,40 @@ impl Outside {
 /// The owner reference of a derived limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Owner {
-    /// The family's uid. Empty if the limit was restored from a backup without its owner.
+    /// The UID of the family. Empty if the limit was restored from a backup without its owner.
     pub uid: Uid,
-    /// Generation of the family that the derived limit's spec was computed from.
+    /// The family generation that the derived spec was computed from.
     pub generation: i64,
-    /// The units that the family gave this worker then, if that is known.
+    /// The units that the family assigned to this worker in that generation, if known.
     pub units: Option<Units>,
 }
 
 impl Owner {
-    /// The limit was made for a worker, and restored without its owner.
+    /// Returns `true` if the derived limit was restored without its owner reference.
     pub(crate) fn is_lost(&self) -> bool {
         self.uid.as_str().is_empty()
     }
 }
 
-/// Whether a limit or lock grants.
+/// The operating mode of a limit or lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Mode {
-    /// Grants.
+    /// Grants normally.
     Active,
-    /// No new grants; holders keep their slots.
+    /// Grants nothing new. Holders retain their slots.
     Paused,
-    /// Never blocks; holders are not counted.
+    /// Never blocks, and does not count holders.
     Disabled,
 }
 
-/// Which requests may pass a blocked one.
+/// The policy for overtaking a blocked request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Order {
-    /// None.
+    /// No request may overtake.
     Strict,
-    /// Those that fit, until the blocked request has waited for some time.
+    /// Requests that fit may overtake until the blocked request has waited for `reserve_after`.
     Backfill {
-        /// After this time the blocked request reserves what it needs.
+        /// The wait time after which the blocked request reserves the slots it needs.
         reserve_after: Span,
     },
 }
@@ -136,57 +136,56 @@ pub enum Order {
 /// How namespaces share the slots of a limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Sharing {
-    /// The namespace of a request does not matter.
+    /// Requests are served regardless of namespace.
     FirstCome,
-    /// Requests of the namespace that holds the fewest slots go first.
+    /// The namespace that holds the fewest slots is served first.
     Fair,
 }
 
-/// What it takes to give a holder's slots to another request.
+/// The evidence required before a holder's slots are reassigned.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ReleasePolicy {
-    /// Without proof of the end, after a settling time.
+    /// Termination may be presumed, after a settling time.
     Presumed {
-        /// How long a presumed end must have lasted.
+        /// How long termination must have been presumed.
         settle: Span,
     },
-    /// With proof only.
+    /// Termination must be proven.
     Confirmed,
 }
 
 /// The spec of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LimitSpec {
-    /// Room, in its units ([`super::ids::LOCK_UNITS`] for a lock).
+    /// The capacity in units ([`super::ids::LOCK_UNITS`] for a lock).
     pub capacity: Units,
-    /// Whether it grants.
+    /// The operating mode.
     pub mode: Mode,
-    /// Which requests may pass a blocked one.
+    /// The policy for overtaking a blocked request.
     pub order: Order,
-    /// Whether the slots that a namespace holds decide which request is next.
+    /// Whether a namespace's current usage affects the grant order.
     pub sharing: Sharing,
-    /// Which namespaces' requests it serves.
+    /// The namespaces that the limit serves.
     pub admits: Admits,
-    /// When the slots of a holder that has ended are free.
+    /// When the slots of a terminated holder are freed.
     pub release: ReleasePolicy,
-    /// Set for a family: slots are then held by its derived limits, one for each worker.
+    /// Set for a family, whose slots are held in one derived limit per worker.
     pub family: Option<FamilySpec>,
-    /// Set if slots come back with time: how fast.
+    /// The refill rate, if this is a limit with decay.
     pub decay: Option<Decay>,
-    /// Most units that the holders of one namespace have together.
+    /// The maximum number of units that one namespace may hold.
     pub namespace_max: Option<Units>,
-    /// The longest time that a claim's grant lasts without a renewal. Also the default for claims that do not say how
-    /// long.
+    /// The maximum lease duration for claims, and the default for claims that specify none.
     pub lease: Option<Span>,
-    /// How long slots stay taken after a claim's lease has run out.
+    /// How long slots remain occupied after a claim's lease expires.
     pub lock_delay: Span,
-    /// It is deleted when it has had neither holders nor waiting requests for this long. Workers' limits follow their
-    /// family instead.
+    /// Idle time, with no holders and no waiting requests, after which the limit is deleted.
+    /// Derived limits use their family's setting instead.
     pub idle: Option<Span>,
 }
 
 impl LimitSpec {
-    /// A limit of this many units with the API's defaults.
+    /// Creates a spec with the given capacity and the API's defaults.
     pub const fn new(capacity: Units) -> Self {
         Self {
             capacity,
@@ -209,136 +208,140 @@ impl LimitSpec {
     }
 }
 
-/// How slots of a limit come back: a number of slots in each period.
+/// A refill rate, in slots per period.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Decay {
-    /// How many.
+    /// The number of slots refilled in each period.
     pub slots: u32,
-    /// In which time.
+    /// The length of the period.
     pub period: Span,
 }
 
-/// What was taken from a limit with decay and has not come back, in parts of slots, so that no fraction is lost.
+/// The level of a leaky bucket: slots consumed and not yet refilled. Stored as a fixed-point
+/// number, so that no fraction is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Level {
-    /// How many parts are used.
+    /// The number of parts consumed.
     pub parts: u64,
-    /// How many parts a slot has.
+    /// The number of parts in one slot.
     pub parts_per_slot: u64,
 }
 
-/// The part of a family's spec that derives limits.
+/// The settings for deriving per-worker limits from a family.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FamilySpec {
-    /// Label of the pod that names the worker.
+    /// The pod label that identifies the worker.
     pub label: Name,
-    /// Slots of single workers; all others have the family's.
+    /// Slot counts for individual workers. All other workers get the family's count.
     pub overrides: BTreeMap<Name, u32>,
-    /// Most derived limits that may exist at the same time.
+    /// The maximum number of derived limits.
     pub workers_max: usize,
-    /// How long a derived limit stays without holders and waiting requests.
+    /// Idle time, with no holders and no waiting requests, after which a derived limit is deleted.
     pub idle: Span,
 }
 
-/// Fields that a newer version wrote and we do not know, kept as the JSON they came as.
+/// Unknown fields written by a newer version, preserved as raw JSON.
 pub type Extra = Option<Arc<str>>;
 
-/// What controllers wrote about a limit or lock: its durable ledger.
+/// The status of a limit or lock: the durable state that controllers write.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct LimitState {
-    /// Version of this shape; 0 when never written.
+    /// The schema version, or 0 if the status was never written.
     pub schema: i64,
-    /// Generation of the spec that was last looked at.
+    /// The most recently reconciled generation of the spec.
     pub observed_generation: i64,
-    /// Greatest token ever given.
+    /// The highest token issued so far.
     pub last_token: Token,
-    /// Number of the term in which it was written.
+    /// The leadership term in which this status was written.
     pub epoch: Epoch,
-    /// Process that led in that term.
+    /// The leader of that term.
     pub leader: Option<Name>,
-    /// Id of the write that made this status.
+    /// The ID of the write that produced this status.
     pub batch: Option<Batch>,
-    /// Id of the write before it.
+    /// The ID of the preceding write.
     pub previous_batch: Option<Batch>,
-    /// Slots that a limit had when this was written, for autoscalers; none of a lock.
+    /// The limit's slot count at the time of the write, for autoscalers. `None` for a lock.
     pub slots: Option<Units>,
-    /// Slots (of a lock: leases) in use, for people.
+    /// The number of slots in use, or of leases for a lock. Informational.
     pub in_use: i64,
-    /// Of a limit with decay: the same, with the slots that were used and had not come back.
+    /// For a limit with decay, `in_use` plus the slots consumed and not yet refilled.
     pub taken: Option<Units>,
-    /// Requests waiting, for people.
+    /// The number of waiting requests. Informational.
     pub waiting: i64,
-    /// Workers of a family whose derived limits may exist.
+    /// For a family, the workers whose derived limits may exist.
     pub workers: BTreeSet<Name>,
-    /// Its holders.
+    /// The leases of the current holders.
     pub leases: Vec<Lease>,
     /// Running holders that were counted although they did not fit.
     pub adopted: Vec<Lease>,
-    /// The running holders of this incarnation are counted, so it may grant.
+    /// Whether the recount has completed: this incarnation has counted all running holders, so it
+    /// may grant.
     pub fenced: bool,
-    /// Gates may be opening without a lease here, because the limit is or was Disabled.
+    /// Whether gates may be opening without a lease, because the limit is or was `Disabled`.
     pub open: bool,
-    /// Slots of a limit with decay that were used, and had not come back when this was written.
+    /// For a limit with decay, the slots consumed and not yet refilled at the time of the write.
     pub level: Option<Level>,
-    /// For people. Shared, because a status is copied more often than its conditions change.
+    /// Informational conditions. Reference-counted, because a status is cloned more often than its
+    /// conditions change.
     pub conditions: Arc<BTreeMap<Arc<str>, Condition>>,
-    /// Fields we do not know.
+    /// Unknown fields.
     pub extra: Extra,
 }
 
-/// The record that a holder has its slots.
+/// The record of one holder in a limit's status.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
-    /// The holder.
+    /// The UID of the holder.
     pub uid: Uid,
-    /// What it is.
+    /// The kind of the holder.
     pub kind: HolderKind,
-    /// Its namespace, for people and for live reads.
+    /// The namespace of the holder, for display and for live reads.
     pub namespace: Name,
-    /// Its name, likewise.
+    /// The name of the holder, for display and for live reads.
     pub name: Name,
-    /// How much.
+    /// The amount granted.
     pub amount: Amount,
-    /// Fencing token.
+    /// The fencing token.
     pub token: Token,
-    /// For how many acquisitions it may be used: each has a token of its own, and `token` is that of the last.
+    /// The number of acquisitions that the lease covers. Each has a separate token, and `token` is
+    /// the last.
     pub uses: u32,
-    /// How fast slots come back to the holder itself, if its program has a part of the limit's rate.
+    /// The holder's own refill rate, if it has an allotment of the limit's rate.
     pub comes_back: Option<Decay>,
-    /// The attempt of the request for which it was granted.
+    /// The attempt that the lease was granted for.
     pub attempt: Attempt,
-    /// When it was granted, for people.
+    /// The time of the grant. Informational.
     pub granted_at: Micros,
-    /// How long it stays when its holder vanishes without a release. If the holder is gone already: how much longer
-    /// it stays.
+    /// How long the lease remains if its holder vanishes without releasing it. If the holder is
+    /// already gone, the remaining time.
     pub linger: Option<Span>,
-    /// Fields we do not know.
+    /// Unknown fields.
     pub extra: Extra,
 }
 
-/// A condition of a limit or lock.
+/// A status condition of a limit or lock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Condition {
-    /// True or false.
+    /// Whether the condition is true.
     pub holds: bool,
-    /// One word for programs.
+    /// A machine-readable CamelCase reason.
     pub reason: Arc<str>,
-    /// One sentence for people.
+    /// A human-readable message.
     pub message: Arc<str>,
-    /// Generation of the spec for which it was computed.
+    /// The spec generation that the condition was computed for.
     pub generation: i64,
     /// When `holds` last changed.
     pub since: Micros,
 }
 
 impl LimitState {
-    /// Units held, by `leases` and `adopted` together.
+    /// Returns the total units of `leases` and `adopted`.
     pub fn units(&self) -> Units {
         sum(self.entries().map(|lease| lease.amount.units()))
     }
 
-    /// Units that programs keep for their next acquisition, or use as a rate of their own. `is_reused` says whether the program
-    /// of a claim may do that.
+    /// Returns the units of pooled claims and rate allotments. `is_reused` reports whether a
+    /// claim's client may reuse it.
     pub(crate) fn kept(&self, is_reused: impl Fn(&Uid) -> bool) -> Units {
         let is_kept = |lease: &&Lease| lease.uses > 1 || lease.comes_back.is_some();
         let kept = self.entries().filter(is_kept);
@@ -346,12 +349,12 @@ impl LimitState {
         sum(kept.map(|lease| lease.amount.units()))
     }
 
-    /// Units that are held: what was taken for a rate is not.
+    /// Returns the units that are held, excluding those consumed for a rate.
     pub fn held(&self) -> Units {
         sum(self.entries().map(|lease| lease.amount.held()))
     }
 
-    /// The entries of `leases` and `adopted` together.
+    /// Iterates over `leases` and `adopted`.
     pub fn entries(&self) -> impl Iterator<Item = &Lease> {
         self.leases.iter().chain(&self.adopted)
     }

@@ -1,35 +1,36 @@
-//! What a ledger is started with.
+//! Ledger configuration.
 
 use super::bounds::{CLAIM_ENDED_KEPT, NAMESPACE_REQUESTS_KB, REQUESTS_KB};
 use super::ids::Name;
 use super::time::Span;
 
-/// What a ledger is started with.
+/// The configuration of a ledger.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Options {
-    /// Random id of this process: batches are named by it.
+    /// A random ID for this process, used in batch IDs.
     pub process: Name,
-    /// Whether to send events (benchmarks measure both).
+    /// Whether to emit Kubernetes events. Benchmarks measure both settings.
     pub events: bool,
     /// Options that apply to all claims.
     pub claims: ClaimOptions,
-    /// How much memory requests may take.
+    /// Memory quotas for requests.
     pub memory: MemoryBounds,
-    /// Whether statuses are stored in etcd, which large ones could fill. If so, a pause follows each large status.
+    /// Whether statuses are stored in etcd. If so, writes of large statuses are throttled to avoid
+    /// filling it.
     pub spares_etcd: bool,
 }
 
-/// How much memory the requests that are followed may take, in kilobytes. A waiting pod takes one to three.
+/// Memory quotas for tracked requests, in kilobytes. A waiting pod uses one to three.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct MemoryBounds {
-    /// Bound for the requests of one namespace.
+    /// The quota for the requests of one namespace.
     pub namespace: usize,
-    /// Bound for all requests together.
+    /// The quota for all requests.
     pub total: usize,
 }
 
 impl MemoryBounds {
-    /// No bounds, for a ledger that sees only the requests of its own user.
+    /// No quotas, for a ledger that only tracks its own user's requests.
     pub const NONE: Self = Self {
         namespace: usize::MAX,
         total: usize::MAX,
@@ -48,12 +49,12 @@ impl Default for MemoryBounds {
 /// Options that apply to all claims.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ClaimOptions {
-    /// How long a claim that was denied, timed out or revoked stays, so that it can be read.
+    /// How long a denied, timed-out or revoked claim is retained, so that it can be read.
     pub ended: Span,
-    /// How long a claim stays that its holder has released. Zero: it is deleted immediately, and `Released` is never
-    /// written.
+    /// How long a released claim is retained. If zero, the claim is deleted immediately and
+    /// `Released` is never written.
     pub released: Span,
-    /// Whether programs may use a grant for one acquisition after the other.
+    /// Whether clients may reuse a grant for successive acquisitions.
     pub reuse: bool,
 }
 

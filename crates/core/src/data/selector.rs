@@ -1,41 +1,42 @@
-//! Which namespaces a limit serves, in the form of Gateway API's `allowedRoutes`.
+//! Namespace selectors, modelled on the Gateway API's `allowedRoutes`.
 //!
-//! A pure predicate. A namespace whose labels are not known matches no selector.
+//! A namespace whose labels are unknown matches no selector.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ids::Name;
 
-/// Namespaces whose requests a limit serves. Its own is always among them.
+/// A namespace selector: the namespaces that a limit serves. Always includes the limit's own
+/// namespace.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Admits {
-    /// Only its own.
+    /// Only the limit's own namespace.
     Same,
     /// All namespaces.
     All,
-    /// Those whose labels meet every requirement.
+    /// Namespaces whose labels satisfy every requirement.
     Selector(Vec<Requirement>),
 }
 
 /// One requirement on a namespace's labels.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Requirement {
-    /// The label.
+    /// The label key.
     pub label: Name,
-    /// What must be true of it.
+    /// The condition on the label.
     pub operator: Operator,
 }
 
-/// What must be true of a label.
+/// A label selector operator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Operator {
-    /// It has one of these values.
+    /// The label has one of these values.
     In(BTreeSet<Name>),
-    /// It has none of these values, or is absent.
+    /// The label is absent or has none of these values.
     NotIn(BTreeSet<Name>),
-    /// It is there.
+    /// The label is present.
     Exists,
-    /// It is not there.
+    /// The label is absent.
     DoesNotExist,
 }
 
@@ -43,7 +44,7 @@ pub enum Operator {
 pub(crate) type NamespaceLabels = BTreeMap<Name, BTreeMap<Name, Name>>;
 
 impl Admits {
-    /// Whether a limit in `own` serves a request in `from`.
+    /// Returns `true` if a limit in namespace `own` serves a request in namespace `from`.
     pub fn admits(&self, own: &Name, from: &Name, labels: &NamespaceLabels) -> bool {
         if own == from {
             return true;

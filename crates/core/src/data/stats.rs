@@ -1,55 +1,56 @@
-//! What the ledger counts about itself, for metrics and tests. Counts, never decides.
+//! Counters for metrics and tests. No decision depends on them.
 
 use std::sync::Arc;
 
 use super::time::Span;
 
-/// Counters since the start. Plain numbers; the shell turns them into metrics.
+/// Counters since the ledger was created. The shell exports them as metrics.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Stats {
     /// Requests granted.
     pub grants: u64,
-    /// Leases released with proof of the end.
+    /// Leases released after confirmed termination.
     pub releases_confirmed: u64,
-    /// Leases released without proof, after settling.
+    /// Leases released after presumed termination and the settling time.
     pub releases_presumed: u64,
     /// Leases released by an operator's annotation.
     pub releases_forced: u64,
-    /// Leases removed because their attempt is void.
+    /// Leases removed because their attempt was invalidated.
     pub releases_void: u64,
-    /// Running holders that were counted.
+    /// Running holders adopted.
     pub adoptions: u64,
     /// Attempts raised.
     pub aborts: u64,
-    /// Status writes refused by a conflict.
+    /// Status writes rejected because of a conflict.
     pub conflicts: u64,
-    /// Status writes refused by a rule of the server.
+    /// Status writes rejected by server-side validation.
     pub invalid: u64,
     /// Writes whose outcome was unknown.
     pub unknown: u64,
-    /// Refused patches that were to open a gate or to raise an attempt.
+    /// Rejected patches that would have opened a gate or raised an attempt.
     pub reveals_refused: u64,
-    /// Events held back by the token bucket.
+    /// Events suppressed by the token bucket.
     pub events_held_back: u64,
-    /// Requests beyond the bound, left waiting.
+    /// Requests left waiting because they exceeded the memory quota.
     pub requests_beyond_bound: u64,
-    /// Recounts that ended, of new objects and of those that were set aside.
+    /// Completed recounts, of new limits and of limits leaving quarantine.
     pub recounts: u64,
-    /// Limits, locks and requests that a restored backup has taken back to an older version.
+    /// Limits, locks and requests rolled back to an older version by a restore from backup.
     pub pasts_restored: u64,
     /// Limits and locks that were deleted while they had holders.
     pub gone_while_held: u64,
-    /// Tokens of running pods that were too high to be genuine.
+    /// Tokens on running pods that were ignored as implausibly high.
     pub tokens_disbelieved: u64,
-    /// Claims that were granted a shorter lease than they asked for, because a limit allows no longer one.
+    /// Claims granted a shorter lease than requested because of a limit's maximum.
     pub leases_shortened: u64,
-    /// Tries to revoke a claim.
+    /// Attempts to revoke a claim.
     pub claims_revoked: u64,
-    /// How long each holder held its slots that was released since the last call, as this process has seen it.
+    /// The hold time, as observed by this process, of each holder released since the stats were
+    /// last taken.
     pub holds: Vec<Span>,
-    /// Requests, limits and locks that were set aside since the last call because the ledger was stuck in a loop over
-    /// them. Each is a bug of the ledger.
+    /// Requests, limits and locks that the loop guard suspended since the stats were last taken.
+    /// Each indicates a bug in the ledger.
     pub endless: Vec<Arc<str>>,
-    /// How long each request waited that was granted since the last call.
+    /// The wait time of each request granted since the stats were last taken.
     pub waits: Vec<Span>,
 }

@@ -1,66 +1,67 @@
-//! The two clocks of the ledger: a monotonic tick for durations, and the API server's clock for time stamps.
+//! The ledger's two clocks: a monotonic clock for durations, and the API server's clock for
+//! timestamps.
 //!
-//! Times of one clock are never converted into times of the other, so no deadline depends on a wall clock. Durations
-//! that matter for safety (settling, expiry) use [`Tick`] alone. [`Micros`] are for tokens, for time stamps that
-//! people read, and for a request's age in the queue, clamped.
+//! Values are never converted between the two, so no deadline depends on a wall clock.
+//! Safety-critical durations (settling, expiry) use only [`Tick`]. [`Micros`] is used for tokens,
+//! informational timestamps, and the clamped age of a queued request.
 
-/// Milliseconds since the shell started, on its own monotonic clock.
+/// A monotonic instant, in milliseconds since the shell started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Tick(pub u64);
 
-/// A duration in milliseconds.
+/// A duration in milliseconds; unrelated to `tracing::Span`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Span(pub u64);
 
-/// Microseconds since 1970 on the API server's clock.
+/// A timestamp on the API server's clock, in microseconds since the Unix epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Micros(pub u64);
 
-/// The time of one call: both clocks, read by the shell.
+/// The current time on both clocks, read by the shell for each call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Now {
-    /// Monotonic clock of this process.
+    /// The monotonic clock of this process.
     pub tick: Tick,
-    /// The API server's clock, from the `Date` header of its answers.
+    /// The API server's clock, from the `Date` header of its responses.
     pub server: Micros,
 }
 
 impl Span {
-    /// A span of whole seconds.
+    /// Creates a duration from whole seconds.
     pub const fn seconds(seconds: u64) -> Self {
         Self(seconds.saturating_mul(1000))
     }
 
-    /// Both spans together.
+    /// Adds two durations, saturating on overflow.
     pub const fn plus(self, more: Self) -> Self {
         Self(self.0.saturating_add(more.0))
     }
 
-    /// What is left of this span; zero when nothing is.
+    /// Subtracts a duration, saturating at zero.
     pub const fn minus(self, less: Self) -> Self {
         Self(self.0.saturating_sub(less.0))
     }
 }
 
 impl Tick {
-    /// This tick, later by a span.
+    /// Returns the instant `span` after this one.
     pub const fn after(self, span: Span) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// How long ago `earlier` was; zero when it lies ahead.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
     }
 }
 
 impl Micros {
-    /// How long ago `earlier` was on the same clock, clamped to zero when it lies ahead.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0) / 1000)
     }
 
-    /// This time, later by a span.
+    /// Returns the timestamp `span` after this one.
     pub const fn after(self, span: Span) -> Self {
         Self(self.0.saturating_add(span.0.saturating_mul(1000)))
     }

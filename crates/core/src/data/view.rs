@@ -1,7 +1,7 @@
-//! One version of a pod, a claim or a Job as the ledger sees it: the request that the object carries, as plain data.
+//! The ledger's representation of one version of a pod, claim or Job.
 //!
-//! The shell parses it. The raw text of the annotations is kept as well, because the patch that opens the gate tests
-//! exactly that text.
+//! The shell parses the object. The raw annotations are retained as well, because the patch that
+//! opens the gate tests their exact values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,178 +16,181 @@ use super::time::{Micros, Span};
 /// One version of a request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct RequestView {
-    /// Uid of the object that carries it.
+    /// The UID of the pod, claim or Job.
     pub uid: Uid,
-    /// Namespace.
+    /// The namespace of the object.
     pub namespace: Name,
-    /// Name, for messages and for addressing writes.
+    /// The name of the object, for messages and for addressing writes.
     pub name: Name,
-    /// Which version.
+    /// The resource version.
     pub version: Version,
-    /// When it was created: its place in the queue.
+    /// The creation time, which determines the queue position.
     pub arrival: Micros,
-    /// Greater goes first.
+    /// The priority. Higher values are served first.
     pub priority: i32,
-    /// What it asks for.
+    /// The requested slots and locks.
     pub ask: Ask,
-    /// The annotations that were read, as they stand on the object.
+    /// The raw annotations.
     pub text: Arc<RequestText>,
-    /// All labels: a family may name any of them as its worker label.
+    /// All labels, because a family may use any of them as its worker label.
     pub labels: Arc<BTreeMap<Name, Name>>,
-    /// It carries the label by which the watch selects.
+    /// Whether the object has the label that the watch selects.
     pub managed: bool,
-    /// Its number of tries; `None` when the annotation cannot be read.
+    /// The attempt, or `None` if the annotation is invalid.
     pub attempt: Option<Attempt>,
-    /// Gates that hold it.
+    /// The scheduling gates.
     pub gates: Gates,
-    /// The record of its grant.
+    /// The grant record.
     pub granted: Option<Granted>,
-    /// Deletion was asked for.
+    /// Whether deletion has been requested.
     pub deleting: bool,
-    /// All its finalizers, because a patch tests the whole list.
+    /// All finalizers, because a patch tests the whole list.
     pub finalizers: Arc<[Name]>,
-    /// Ours is among them.
+    /// Whether our finalizer is present.
     pub finalizer: bool,
-    /// The node it is bound to.
+    /// The node that the pod is bound to.
     pub node: Option<Name>,
-    /// What is known of its end.
+    /// The status fields that indicate termination.
     pub progress: Progress,
-    /// Set where a `SlotClaim` carries the request, and no pod.
+    /// Set if the object is a `SlotClaim`.
     pub claim: Option<ClaimView>,
-    /// Set where a `Job` carries the request, for all of its pods.
+    /// Set if the object is a `Job` that requests slots for all of its pods.
     pub job: Option<JobView>,
 }
 
-/// Raw annotations of a request; `None` where absent.
+/// The raw annotations of a request. A field is `None` if its annotation is absent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RequestText {
-    /// Slots it asks for.
+    /// The requested slots.
     pub slots: Option<Name>,
-    /// Locks it asks for.
+    /// The requested locks.
     pub locks: Option<Name>,
-    /// Limits it takes from for a rate.
+    /// The rate limits to consume from.
     pub rates: Option<Name>,
-    /// What to do about a limit that does not exist.
+    /// The policy for a limit that does not exist.
     pub if_missing: Option<Name>,
-    /// Its attempt.
+    /// The attempt.
     pub attempt: Option<Name>,
 }
 
-/// What a request asks for.
+/// The result of parsing a request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ask {
-    /// Understood.
+    /// A valid request.
     Wants(Wants),
-    /// Not understood; the sentence names the bad entry.
+    /// An invalid request. The message identifies the invalid entry.
     Bad(Arc<str>),
 }
 
-/// A request that was understood.
+/// A valid, parsed request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Wants {
-    /// Limits by name, before families are resolved and mentions of one limit merged.
+    /// The limits as written, before families are resolved and duplicates are merged.
     pub mentions: Arc<[Mention]>,
-    /// Whether a limit that does not exist is waited for or ignored.
+    /// Whether to ignore a limit that does not exist instead of waiting for it.
     pub ignore_missing: bool,
-    /// Its timeout, counted from its arrival.
+    /// The timeout, measured from the request's arrival.
     pub timeout: Option<Span>,
-    /// Whether to give up after the timeout (`Fail`), or only to report it (`Wait`).
+    /// Whether to stop waiting after the timeout (`Fail`) or only report it (`Wait`).
     pub fail_on_timeout: bool,
-    /// Refuse the request on arrival if a limit that it names does not exist or is too small.
+    /// Whether to deny the request on arrival if one of its limits does not exist or is too small.
     pub deny_missing: bool,
-    /// Of the requests of its namespace that go by this name, only the newest is to wait.
+    /// The `only-latest` key. Of the requests in a namespace that share it, only the newest may
+    /// wait.
     pub only_latest: Option<Name>,
 }
 
 /// One entry of a request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Mention {
-    /// The limit named.
+    /// The referenced limit.
     pub limit: LimitKey,
-    /// How much.
+    /// The requested amount.
     pub amount: Amount,
 }
 
-/// Scheduling gates on a pod.
+/// The scheduling gates of a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Gates {
-    /// Place of ours in the list.
+    /// The index of our gate in the list.
     pub ours: Option<u32>,
-    /// The pod has other gates as well.
+    /// Whether the pod has other gates.
     pub others: bool,
 }
 
-/// The record that is written when the gate opens. From then on the record counts, not the annotations.
+/// The grant record, written when the gate opens. From then on it takes precedence over the
+/// annotations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Granted {
     /// The attempt that was granted.
     pub attempt: Attempt,
-    /// The leases with which it was granted.
+    /// The leases that were granted.
     pub leases: Arc<[GrantedLease]>,
 }
 
-/// One lease in the record of a grant.
+/// One lease in a grant record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct GrantedLease {
-    /// Of which limit.
+    /// The limit that granted the lease.
     pub limit: LimitKey,
-    /// Of which incarnation of it.
+    /// The UID of that limit's incarnation.
     pub limit_uid: Uid,
-    /// How much.
+    /// The amount granted.
     pub amount: Amount,
-    /// Its fencing token.
+    /// The fencing token.
     pub token: Token,
 }
 
-/// Phase of a pod.
+/// The phase of a pod.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum PodPhase {
-    /// Pending, Running or Unknown.
+    /// `Pending`, `Running` or `Unknown`.
     #[default]
     Live,
-    /// Succeeded or Failed.
+    /// `Succeeded` or `Failed`.
     Terminal,
 }
 
-/// What a pod's status says of its containers, all kinds of them.
+/// The combined state of a pod's containers of all kinds, according to its status.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Containers {
-    /// No kubelet has said anything.
+    /// No kubelet has reported a state.
     #[default]
     Unreported,
-    /// Some are running, or may be yet.
+    /// Some containers are running, or may still start.
     SomeNotTerminated,
-    /// Every one is terminated, or never ran in a pod that its kubelet has ended.
+    /// Every container has terminated, or never started in a pod that its kubelet has terminated.
     AllTerminated,
-    /// The kubelet refused the pod, and says nothing of containers. After a restart it may refuse one that it ran before,
-    /// whose containers it ends next.
+    /// The kubelet rejected the pod and reports no containers. After a restart, a kubelet may
+    /// reject a pod that it was running, and only then kill its containers.
     Refused,
 }
 
-/// Whether a pod's processes have ended.
+/// The termination state of a holder's processes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum End {
-    /// They may run.
+    /// The processes may be running.
     Live,
-    /// They have probably ended, but there is no proof.
+    /// The processes have probably exited, but there is no proof.
     Presumed,
-    /// They have ended: nothing of this pod can run any more.
+    /// The processes have exited, and none can start again.
     Confirmed,
 }
 
-/// Facts about a pod's end, as its status has them.
+/// The fields of a pod's status that indicate termination.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Progress {
-    /// Phase.
+    /// The phase of the pod.
     pub phase: PodPhase,
-    /// Containers.
+    /// The state of its containers.
     pub containers: Containers,
-    /// Condition `DisruptionTarget` with reason `DeletionByPodGC`: the phase was written without a kubelet.
+    /// Whether the pod has a `DisruptionTarget` condition with reason `DeletionByPodGC`, meaning
+    /// that the phase was not written by a kubelet.
     pub by_pod_gc: bool,
 }
 
 impl RequestView {
-    /// About how many kilobytes of memory it takes while it is followed.
+    /// Returns the estimated memory needed to track the request, in kilobytes.
     pub(crate) fn weight(&self) -> usize {
         let mentions = match &self.ask {
             Ask::Wants(wants) => wants.mentions.len().max(1),
@@ -207,7 +210,7 @@ impl RequestView {
         names.saturating_add(bytes / 1024)
     }
 
-    /// Drops all that it asks for, for this reason.
+    /// Discards the request's contents to save memory, and marks it invalid with `message`.
     pub(crate) fn lighten(&mut self, why: String) {
         self.ask = Ask::Bad(why.into());
         self.labels = Arc::default();
@@ -217,23 +220,24 @@ impl RequestView {
         });
     }
 
-    /// The gate is open: the pod may run. For a claim: it no longer waits. For a Job: it was resumed.
+    /// Returns `true` if the gate is open: a pod may run, a claim is no longer waiting, or a Job
+    /// was resumed.
     pub fn is_gate_open(&self) -> bool {
         self.gates.ours.is_none()
     }
 
-    /// The former name of [`Self::is_gate_open`].
-    #[deprecated(note = "it is called `is_gate_open`")]
+    /// Alias of [`Self::is_gate_open`].
+    #[deprecated(note = "renamed to `is_gate_open`")]
     pub fn is_revealed(&self) -> bool {
         self.is_gate_open()
     }
 
-    /// How its program reuses it, where it does.
+    /// Returns the reuse settings, if this is a reusable claim.
     pub fn reuse(&self) -> Option<&Reuse> {
         self.claim.as_ref()?.reuse.as_ref()
     }
 
-    /// What carries the request.
+    /// Returns the kind of the object.
     pub fn kind(&self) -> HolderKind {
         match (&self.claim, &self.job) {
             (Some(_), _) => HolderKind::Claim,

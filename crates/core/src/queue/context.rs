@@ -1,23 +1,25 @@
-//! What every decision about a request may read. Only the router (`lib.rs` and the files beside it) changes it.
+//! The shared state that decisions about requests may read. Only the ledger (`ledger/`) modifies
+//! it.
 
 use crate::data::{ClaimOptions, LimitKey, Micros, Name, NamespaceLabels, Now};
 use crate::limit::{Limit, Limits};
 
 use super::{KeptClaims, Newest, Queues, Vacant};
 
-/// The limits, the queues and the time.
+/// The limits, the queues and the current time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Context {
     pub(crate) now: Now,
-    /// The latest time that the server's clock has ever shown. Tokens are based on it, so they never go back.
+    /// The latest time ever observed on the API server's clock. Tokens are based on it, so they
+    /// never decrease.
     pub(crate) latest: Micros,
     pub(crate) limits: Limits,
     pub(crate) queues: Queues,
-    /// Slots that programs reuse.
+    /// Claims that clients have pooled for reuse.
     pub(crate) kept: KeptClaims,
-    /// Slots that services have given up with their pods.
+    /// Slots that workloads have released and that their replacement pods may take.
     pub(crate) vacant: Vacant,
-    /// Requests of which only the newest is to wait.
+    /// Requests that use `sluice.dev/only-latest`.
     pub(crate) newest: Newest,
     pub(crate) namespaces: NamespaceLabels,
     /// Options that apply to all claims.
@@ -25,10 +27,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Whether a limit serves requests of this namespace (`spec.allowedNamespaces`). Only this function decides that.
+    /// Returns `true` if a limit serves requests from `namespace` (`spec.allowedNamespaces`). This
+    /// is the only implementation of that check.
     ///
-    /// A request that a limit does not serve changes nothing there: it creates no worker, waits in no queue, reserves
-    /// nothing, delays no recount, and is counted only where its lease is written already.
+    /// A request has no effect on a limit that does not serve it: it creates no worker, joins no
+    /// queue, reserves nothing, delays no recount, and is counted only if its lease is already
+    /// written.
     pub(crate) fn serves(&self, key: &LimitKey, namespace: &Name) -> bool {
         let spec = self.limits.get(key).and_then(Limit::spec);
         spec.is_none_or(|spec| {

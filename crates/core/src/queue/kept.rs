@@ -1,11 +1,10 @@
-//! Slots that programs keep and reuse for one acquisition after the other, and which program is asked to give some
-//! back.
+//! Index of pooled claims by limit, and the policy for choosing which one to recall.
 //!
-//! This is an index of the claims with [`Reuse`](crate::data::Reuse), by limit. The router fills it. Slots are spread
-//! evenly: a program is asked only if it keeps more than the waiting program, and each time only for the slots of one
-//! acquisition. It is asked for its last slots only if the waiting program has none, and only after it has kept them
-//! for a while. Nothing is freed here: slots are free when the program has given them back. Tested in
-//! `testing/reuse.rs`.
+//! The ledger records every claim with [`Reuse`](crate::data::Reuse) here. Recalls spread slots
+//! evenly across clients: a client is chosen only if it has pooled more than the waiting client,
+//! and each recall covers the slots of one acquisition. A client's last slots are recalled only if
+//! the waiting client has none, and only after a minimum hold time. A recall frees nothing; the
+//! slots are free once the client releases them. Tested in `ledger/tests/reuse.rs`.
 
 use std::collections::BTreeMap;
 
@@ -13,29 +12,28 @@ use super::{KeptClaim, Waits};
 use crate::data::bounds::{RECALL_FORGOTTEN_AFTER, RECALL_PATIENCE, RECALL_TURN, RECALLS_PAUSE};
 use crate::data::{LimitKey, Name, Tick, Uid, Units, sum};
 
-/// Claims that programs reuse.
+/// The pooled claims of all limits.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KeptClaims(BTreeMap<LimitKey, OfLimit>);
 
-/// The reused claims of one limit.
+/// The pooled claims of one limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct OfLimit {
     claims: BTreeMap<Uid, KeptClaim>,
-    /// How many acquisitions of each program may use slots at the same time, without those that the program was asked
-    /// to give back.
+    /// The number of usable copies per client, excluding recalled copies.
     programs: BTreeMap<Name, u32>,
-    /// Until then, no program is asked to give slots to another program.
+    /// The earliest time for the next recall on behalf of another client.
     moves_after: Tick,
-    /// By program: the first claim that it was asked to give back because the limit grants nothing, and when that
-    /// was.
+    /// For each client, the first claim recalled because the limit stopped granting, and the time
+    /// of that recall.
     first_asked: BTreeMap<Name, (Uid, Tick)>,
 }
 
-/// Which claim is to be asked for slots.
+/// The result of choosing a claim to recall.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Choice {
     Claim(Uid),
-    /// No claim before this time.
+    /// No claim may be recalled before this time.
     NotBefore(Tick),
     None,
 }
@@ -45,13 +43,13 @@ impl KeptClaims {
         self.0.is_empty()
     }
 
-    /// Records how a claim is used now. Returns whether the claim is new.
+    /// Records the current state of a claim. Returns `true` if the claim is new.
     pub(crate) fn note(&mut self, key: &LimitKey, uid: &Uid, mut claim: KeptClaim) -> bool {
         let of = self.0.entry(key.clone()).or_default();
         let known = of.claims.get(uid);
         if let Some(known) = known {
-            // What the program was asked for counts until the claim shows it, or until the program has not reacted
-            // for a while.
+            // A recall stays in effect until the claim reflects it or the client's time to respond
+            // runs out.
             if claim.asked < known.asked.after(RECALL_PATIENCE) {
                 claim.allowed = claim.allowed.min(known.allowed);
             }
@@ -65,7 +63,7 @@ impl KeptClaims {
         is_new
     }
 
-    /// A limit has no lease of this claim any more.
+    /// Removes a claim that no longer has a lease on this limit.
     pub(crate) fn forget(&mut self, key: &LimitKey, uid: &Uid) {
         if let Some(of) = self.0.get_mut(key) {
             of.put(uid, None);
@@ -75,20 +73,20 @@ impl KeptClaims {
         }
     }
 
-    /// How many acquisitions of a program may use slots of a limit at the same time.
+    /// Returns the number of usable copies that a client has pooled on a limit.
     pub(crate) fn count(&self, key: &LimitKey, program: &Name) -> u32 {
         let count = self.0.get(key).and_then(|of| of.programs.get(program));
         count.copied().unwrap_or(0)
     }
 
-    /// How many acquisitions may use this claim at the same time.
+    /// Returns the number of usable copies of a claim.
     pub(crate) fn usable(&self, key: &LimitKey, uid: &Uid) -> Option<u32> {
         let claim = self.0.get(key)?.claims.get(uid)?;
         Some(claim.usable())
     }
 
-    /// Units that programs were asked for and may give back soon, or are giving back already, if the waiting request
-    /// can use them.
+    /// Returns the units that are being released, or were recalled recently enough to be expected,
+    /// and that the requester could use.
     pub(crate) fn coming(&self, key: &LimitKey, waits: Waits<'_>, now: Tick) -> Units {
         let claims = self.claims(key).filter(|claim| waits.is_helped_by(claim));
         sum(claims.map(|claim| {
@@ -100,7 +98,8 @@ impl KeptClaims {
         }))
     }
 
-    /// Units that would come back if the waiting request asked for every claim for which it may ask.
+    /// Returns the units that would be released if the requester recalled every claim that it may
+    /// recall.
     pub(crate) fn within_reach(&self, key: &LimitKey, waits: Waits<'_>) -> Units {
         let claims = self.claims(key).filter(|claim| waits.may_ask(claim));
         sum(claims.map(|claim| claim.units(claim.copies)))
@@ -113,8 +112,8 @@ impl KeptClaims {
             .flat_map(|of| of.claims.values())
     }
 
-    /// Chooses a claim of the program that keeps the most slots of a limit. That program is to be asked for the slots
-    /// of one acquisition.
+    /// Chooses a claim from which to recall one copy. The claim belongs to the client with the most
+    /// copies pooled on this limit.
     pub(crate) fn choose(&self, key: &LimitKey, waits: Waits<'_>, now: Tick) -> Choice {
         let Some(of) = self.0.get(key) else {
             return Choice::None;
@@ -123,7 +122,7 @@ impl KeptClaims {
         let kept = of.claims.iter();
         let kept = kept.filter(|(_, claim)| claim.usable() > 0 && waits.may_ask(claim));
         let kept = kept.map(|(uid, claim)| (self.count(key, &claim.program), claim.since, uid));
-        // The claim whose program keeps the most. Of several such claims, the one that was kept for longest.
+        // Break ties in favor of recalling the claim that has been pooled longest.
         let most = kept.max_by(|one, other| {
             let by_since = other.1.cmp(&one.1);
             one.0.cmp(&other.0).then(by_since).then(other.2.cmp(one.2))
@@ -146,8 +145,9 @@ impl KeptClaims {
         }
     }
 
-    /// A limit grants nothing, so a program is to give back this claim. At first the program is asked for one claim
-    /// only. If that is another claim, returns until when this one has to wait.
+    /// Staggers recalls from a limit that has stopped granting: at first, only one claim per client
+    /// is recalled. If that is a different claim, returns the time until which this one is
+    /// deferred.
     pub(crate) fn turn(
         &mut self,
         key: &LimitKey,
@@ -161,15 +161,14 @@ impl KeptClaims {
             .entry(program.clone())
             .or_insert_with(|| (uid.clone(), now));
         if now >= first.1.after(RECALL_FORGOTTEN_AFTER) {
-            // The entry is old: it belongs to an earlier time when the limit granted nothing.
+            // The entry is left over from an earlier period in which the limit granted nothing.
             *first = (uid.clone(), now);
         }
         let others_at = first.1.after(RECALL_PATIENCE);
         (first.0 != *uid && now < others_at).then_some(others_at)
     }
 
-    /// The program of this claim was chosen to help the waiting request: it is asked for the slots of one
-    /// acquisition.
+    /// Records a recall of one copy of this claim on behalf of the requester.
     pub(crate) fn recall(&mut self, key: &LimitKey, uid: &Uid, waits: Waits<'_>, now: Tick) {
         let usable = self.usable(key, uid).unwrap_or(0);
         self.allow(key, uid, usable.saturating_sub(1), now);
@@ -178,7 +177,7 @@ impl KeptClaims {
         }
     }
 
-    /// A program is asked to let at most `allowed` acquisitions use this claim at the same time.
+    /// Records that a claim is being recalled down to `allowed` copies.
     pub(crate) fn allow(&mut self, key: &LimitKey, uid: &Uid, allowed: u32, now: Tick) {
         let Some(of) = self.0.get_mut(key) else {
             return;
@@ -196,7 +195,7 @@ impl KeptClaims {
 }
 
 impl OfLimit {
-    /// Puts a claim into the index, or takes it out.
+    /// Inserts or replaces a claim, or removes it if `claim` is `None`.
     fn put(&mut self, uid: &Uid, claim: Option<KeptClaim>) {
         let added = claim.as_ref().map(|it| (it.program.clone(), it.usable()));
         let was = match claim {
@@ -221,14 +220,15 @@ impl OfLimit {
 }
 
 impl Waits<'_> {
-    /// Whether the waiting request may ask for this claim: it is of another program, and see [`Waits::outranked`].
+    /// Returns `true` if the requester may recall this claim. The claim must belong to another
+    /// client; see also [`RecallRequester::outranked`].
     fn may_ask(&self, claim: &KeptClaim) -> bool {
         self.program != Some(&claim.program)
             && self.outranked.is_none_or(|own| claim.priority <= own)
             && self.is_helped_by(claim)
     }
 
-    /// Whether the waiting request can use what this claim gives back.
+    /// Returns `true` if the requester could use the slots of this claim.
     fn is_helped_by(&self, claim: &KeptClaim) -> bool {
         self.within.is_none_or(|it| *it == claim.namespace)
     }

@@ -1,19 +1,22 @@
-//! Which request is next. Requests of one shape share one queue, ordered by priority and arrival.
+//! Wait queues and grant order. Requests of the same shape share a queue, ordered by priority and
+//! arrival.
 //!
-//! A shape is everything about a request that decides whether it can be granted: its namespace and what it takes from
-//! which limits. If the first request of a shape cannot be granted, no other request of that shape can. So the cost
-//! of a pass grows with the number of shapes, not with the number of waiting requests.
+//! A shape is everything that determines whether a request can be granted: its namespace and the
+//! amounts it takes from each limit. If the head of a queue cannot be granted, neither can the
+//! rest. The cost of a pass therefore grows with the number of shapes, not with the number of
+//! waiting requests.
 //!
-//! | question | file |
+//! | file | contents |
 //! |---|---|
-//! | which request goes before which? | `order.rs` |
-//! | which request is next, and which slots does a blocked request reserve? | `pass.rs` |
-//! | which programs keep slots that other requests wait for? | `kept.rs` |
-//! | which request is the newest of its name? | `newest.rs` |
-//! | which pod may pass a reservation, because it replaces another one? | `vacant.rs` |
-//! | why does a request wait? | `why.rs` |
+//! | `order.rs` | the total order of waiting requests |
+//! | `pass.rs` | selection of the next request, and reservations for blocked requests |
+//! | `pooled_claims.rs` | claims that clients have pooled, and which to recall |
+//! | `only_latest.rs` | the newest request for each `only-latest` key |
+//! | `replacement_credit.rs` | replacement pods that may bypass a reservation |
+//! | `explain.rs` | why a request is waiting |
 //!
-//! This module grants nothing and changes no limit. It only says which requests can be granted.
+//! This module only determines which requests can be granted. It never grants them or modifies a
+//! limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +40,7 @@ pub(crate) use pass::{Outcome, Pass};
 pub(crate) use vacant::{Vacant, service_of};
 pub(crate) use values::{Blocked, KeptClaim, Lack, Place, Shape, Waits};
 
-/// A shape's number.
+/// The ID of an interned shape.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct ShapeId(u64);
 
@@ -46,26 +49,28 @@ pub(crate) struct ShapeId(u64);
 struct Line {
     shape: Arc<Shape>,
     queue: BTreeSet<Rank>,
-    /// How many requests of this shape are in no queue, each for a reason of its own.
+    /// The number of requests of this shape that are individually ineligible, and therefore not
+    /// queued.
     ineligible: usize,
-    /// How many requests of this shape are being granted.
+    /// The number of requests of this shape whose grant is in progress.
     granting: usize,
-    /// The limit that its queue waited for when the last pass ended.
+    /// The limit that blocked this queue at the end of the last pass.
     waits_for: Option<LimitKey>,
-    /// On a limit with fair sharing: the request that was first, and that stays first until it is granted.
+    /// With fair sharing, the request that is pinned to the front of the order until it is granted.
     kept_turn: Option<Rank>,
 }
 
-/// All queues.
+/// The queues of all shapes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Queues {
     next: u64,
     ids: BTreeMap<Arc<Shape>, ShapeId>,
     lines: BTreeMap<ShapeId, Line>,
     by_limit: BTreeMap<LimitKey, BTreeSet<ShapeId>>,
-    /// Lines by the limit that they wait for: a limit of their shape, or the family of such a limit.
+    /// Queues by the limit that blocks them: a limit of their shape, or the family of such a limit.
     waiting_for: BTreeMap<LimitKey, BTreeSet<ShapeId>>,
-    /// The line that became empty last. It is kept, because the next request often has the same shape.
+    /// The queue that most recently became empty. It is cached because the next request often has
+    /// the same shape.
     resting: Option<ShapeId>,
 }
 
@@ -80,29 +85,30 @@ impl Queues {
         self.lines.get(&id).map(|line| &line.shape)
     }
 
-    /// How many requests of a shape are in its queue.
+    /// Returns the number of queued requests of a shape.
     pub(crate) fn length(&self, id: ShapeId) -> usize {
         self.lines.get(&id).map_or(0, |line| line.queue.len())
     }
 
-    /// How many requests of a shape are being granted.
+    /// Returns the number of requests of a shape whose grant is in progress.
     fn granting(&self, id: ShapeId) -> usize {
         self.lines.get(&id).map_or(0, |line| line.granting)
     }
 
-    /// The first request of a shape.
+    /// Returns the head of a shape's queue.
     fn head(&self, id: ShapeId) -> Option<&Rank> {
         self.lines.get(&id)?.queue.first()
     }
 
-    /// Sets whether the first request of a shape keeps its turn.
+    /// Pins or unpins the head of a shape's queue.
     pub(crate) fn keep_turn(&mut self, id: ShapeId, keeps: bool) {
         if let Some(line) = self.lines.get_mut(&id) {
             line.kept_turn = line.queue.first().filter(|_| keeps).cloned();
         }
     }
 
-    /// Whether a request with this place is really in that queue. Always true for places outside the queues.
+    /// Returns `true` if the queue named by `state` contains the request, or if `state` names no
+    /// queue.
     pub(crate) fn contains(&self, place: &Place) -> bool {
         let Place::Queued(id, rank) = place else {
             return true;
@@ -111,26 +117,26 @@ impl Queues {
         line.is_some_and(|line| line.queue.contains(rank))
     }
 
-    /// The lines of shapes that take from a limit, without the empty ones.
+    /// Iterates over the non-empty queues whose shapes include `limit`.
     fn of_limit(&self, limit: &LimitKey) -> impl Iterator<Item = (ShapeId, &Line)> {
         let ids = self.by_limit.get(limit).into_iter().flatten();
         ids.filter_map(|id| Some((*id, self.lines.get(id)?)))
             .filter(|(_, line)| !line.is_empty())
     }
 
-    /// Whether any request waits for a limit, or is about to get it.
+    /// Returns `true` if any request is waiting for `limit` or being granted it.
     pub(crate) fn is_wanted(&self, limit: &LimitKey) -> bool {
         self.of_limit(limit).next().is_some()
     }
 
-    /// How many requests waited for this limit when the last pass ended. Requests that take from it but waited for
-    /// another limit do not count.
+    /// Returns the number of requests that `limit` blocked at the end of the last pass. Excludes
+    /// requests that include `limit` but are blocked by another one.
     pub(crate) fn waiting(&self, limit: &LimitKey) -> usize {
         let ids = self.waiting_for.get(limit).into_iter().flatten();
         ids.fold(0, |sum, id| sum.saturating_add(self.length(*id)))
     }
 
-    /// From now on, the queue of a shape counts as waiting for this limit. Returns the limits whose numbers change.
+    /// Records which limit blocks a shape's queue. Returns the limits whose waiting counts change.
     pub(crate) fn count_for(
         &mut self,
         id: ShapeId,
@@ -160,7 +166,8 @@ impl Queues {
         }
     }
 
-    /// All queues in which requests wait: the shape, how many, and when the first of them came.
+    /// Iterates over the queues that have waiting requests, yielding the ID, shape, length and
+    /// earliest arrival of each.
     pub(crate) fn all(&self) -> impl Iterator<Item = (ShapeId, &Shape, usize, Micros)> {
         self.lines.iter().filter_map(|(id, line)| {
             let since = line.queue.iter().map(|rank| rank.arrival).min()?;
@@ -168,7 +175,7 @@ impl Queues {
         })
     }
 
-    /// Finds a shape's queue, or opens one.
+    /// Returns the ID of a shape, creating its queue if necessary.
     pub(crate) fn open(&mut self, shape: Shape) -> ShapeId {
         if let Some(id) = self.ids.get(&shape) {
             if self.resting == Some(*id) {
@@ -197,7 +204,7 @@ impl Queues {
         id
     }
 
-    /// Adds a request at this place.
+    /// Adds a request in the given state.
     pub(crate) fn enter(&mut self, place: &Place) {
         let Some(line) = place.shape().and_then(|id| self.lines.get_mut(&id)) else {
             return;
@@ -212,7 +219,8 @@ impl Queues {
         }
     }
 
-    /// Removes a request from this place. The line that became empty last is kept; older empty lines are closed.
+    /// Removes a request in the given state. If its queue becomes empty, it replaces the cached
+    /// empty queue.
     pub(crate) fn leave(&mut self, place: &Place) {
         let Some(id) = place.shape() else { return };
         let Some(line) = self.lines.get_mut(&id) else {
@@ -255,8 +263,8 @@ impl Queues {
         self.lines.remove(&id);
     }
 
-    /// Every shape that a change in these limits can affect: the shapes that take from these limits, the shapes that
-    /// share another limit with them, and so on. Shapes without a queued request are left out.
+    /// Returns the shapes that a change to `limits` can affect: their connected components in the
+    /// graph of shapes and limits. Skips shapes that have no queued request.
     pub(crate) fn connected(&self, limits: &BTreeSet<LimitKey>) -> BTreeSet<ShapeId> {
         let mut shapes = BTreeSet::new();
         let mut seen: BTreeSet<&LimitKey> = BTreeSet::new();
@@ -305,11 +313,12 @@ mod tests {
             queues.enter(&place);
             assert!(queues.is_wanted(&limit(name)));
             queues.leave(&place);
-            assert!(!queues.is_wanted(&limit(name)), "it is empty");
+            assert!(!queues.is_wanted(&limit(name)), "the queue is empty");
             let kept = (queues.lines.len(), queues.ids.len(), queues.by_limit.len());
             assert_eq!(kept, (1, 1, 1), "{name}");
         }
-        // The next request of the same shape finds the empty line. A line in use stays while others come and go.
+        // The next request of the same shape reuses the cached queue. A queue in use is never
+        // evicted.
         let again = Place::Granting(queues.open(shape("c")));
         queues.enter(&again);
         for name in ["a", "b"] {

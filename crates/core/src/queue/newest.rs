@@ -1,28 +1,29 @@
-//! Which request is the newest of those with one name (`sluice.dev/only-latest`). Older requests of that name that
-//! wait are to end.
+//! Index of the newest request for each `sluice.dev/only-latest` key. Older waiting requests with
+//! that key are superseded.
 //!
-//! The router fills this index. An outdated request stays outdated, even when the newer request has gone. So the
-//! index remembers when the newest one came, as long as any request of the name exists. `request/step.rs` decides
-//! what follows for an outdated request. Tested in `testing/latest.rs`.
+//! The ledger maintains this index. A superseded request stays superseded even if the newer request
+//! is deleted, so the index retains the newest creation time for as long as any request has the
+//! key. `request/reconcile.rs` handles superseded requests. Tested in
+//! `ledger/tests/only_latest.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::{Micros, Name, Uid, Version};
 
-/// A namespace, and a name that its requests give in `sluice.dev/only-latest`.
+/// A namespace and a value of `sluice.dev/only-latest`.
 pub(crate) type Subject = (Name, Name);
 
-/// When a request was created, as far as that can be compared. Greater is newer.
+/// The position of a request in creation order, as far as it is known. Greater is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Came {
-    /// Its time stamp, which has whole seconds.
+    /// The creation timestamp, which has a resolution of one second.
     arrival: Micros,
-    /// Orders requests of the same second. `None`: the request may have been changed since its creation, so its
-    /// version does not say when it was created.
+    /// Breaks ties within one second. `None` if the request may have been modified since its
+    /// creation, in which case its version does not reflect creation order.
     version: Option<Version>,
 }
 
-/// The newest request of each name.
+/// The newest request for each key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Newest {
     subjects: BTreeMap<Subject, OfSubject>,
@@ -31,7 +32,7 @@ pub(crate) struct Newest {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct OfSubject {
-    /// When the newest request came that could be granted.
+    /// The creation order of the newest grantable request.
     came: Option<Came>,
     requests: BTreeSet<Uid>,
 }
@@ -41,15 +42,15 @@ impl Came {
         Self { arrival, version }
     }
 
-    /// Whether it certainly came before `newest`.
+    /// Returns `true` if this request was definitely created before `newest`.
     fn is_before(self, newest: Self) -> bool {
         self.arrival < newest.arrival || self.version.is_some() && self < newest
     }
 }
 
 impl Newest {
-    /// Records the name that a request has now, if any. `came` is set if the request can be granted. If it is then
-    /// the newest of its name, all other requests of the name are returned.
+    /// Records a request's current key, if any. `created` is set if the request is grantable. If it
+    /// becomes the newest for its key, returns all other requests with that key.
     pub(crate) fn note(
         &mut self,
         uid: &Uid,
@@ -75,7 +76,7 @@ impl Newest {
         others.cloned().collect()
     }
 
-    /// The request no longer exists.
+    /// Removes a request that no longer exists.
     pub(crate) fn forget(&mut self, uid: &Uid) {
         let Some(subject) = self.known.remove(uid) else {
             return;
@@ -88,7 +89,7 @@ impl Newest {
         }
     }
 
-    /// Whether a newer request of the same name has come.
+    /// Returns `true` if a newer request with the same key has been recorded.
     pub(crate) fn is_outdated(&self, subject: &Subject, came: Came) -> bool {
         let newest = self.subjects.get(subject).and_then(|of| of.came);
         newest.is_some_and(|newest| came.is_before(newest))
@@ -127,7 +128,7 @@ mod tests {
         };
         assert!(note(&mut newest, &old, 1).is_empty());
         assert_eq!(note(&mut newest, &new, 2), [old.clone()].into());
-        assert!(note(&mut newest, &new, 2).is_empty(), "that is no news");
+        assert!(note(&mut newest, &new, 2).is_empty(), "nothing has changed");
         newest.forget(&new);
         assert!(newest.is_outdated(&subject, came(1, None)));
         newest.note(&old, None, None);

@@ -1,11 +1,11 @@
-//! Which request goes before which: the one order of all waiting requests.
+//! The total order of waiting requests.
 //!
-//! Grants and reservations (`pass.rs`), `sluice queue` and "N ahead" all use this order. Requests of one shape are
-//! ordered by their [`Rank`], which never changes. Between requests of one priority but different shapes,
-//! [`Standing`] decides before age: it says what their namespaces and programs hold at this moment. A grant raises
-//! that, so it moves the other requests of its namespace back.
+//! Grants and reservations (`pass.rs`), `sluice queue` and "N ahead" all use this order. Requests
+//! of one shape are ordered by [`Rank`], which never changes. Among requests of equal priority but
+//! different shapes, [`FairnessKey`] takes precedence over age. That key reflects what a namespace
+//! and a client currently hold, so a grant moves the other requests of its namespace back.
 //!
-//! Tested in `testing/fair.rs` and `testing/reuse.rs`, and by the stories in `tests/scenarios`.
+//! Tested in `ledger/tests/fair_sharing.rs`, `ledger/tests/reuse.rs` and `tests/scenarios`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -17,18 +17,18 @@ use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{LimitKey, Micros, Name, Uid, Units, Version};
 use crate::messages::Ahead;
 
-/// Place among the requests of one shape: lower goes first.
+/// The sort key of a request within its shape's queue. Lower is served first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Rank {
-    /// Higher priorities go first.
+    /// Reversed, so that higher priorities sort first.
     priority: Reverse<i32>,
     pub(super) arrival: Micros,
-    /// Time stamps have whole seconds. Within one second, versions decide the order.
+    /// Breaks ties between timestamps, which have a resolution of one second.
     version: Version,
     pub(super) uid: Uid,
 }
 
-/// Place among all requests at this moment: lower goes first.
+/// The current sort key of a request across all queues. Lower is served first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Turn {
     priority: Reverse<i32>,
@@ -36,34 +36,35 @@ pub(crate) struct Turn {
     pub(super) rank: Rank,
 }
 
-/// What decides between shapes, among requests of one priority.
+/// Orders requests of equal priority and different shapes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Standing {
-    /// The request was first and lacked room. It stays first until it is granted.
+    /// The request was blocked at the front of the order, and stays there until it is granted.
     KeepsTurn,
-    /// What the namespace and the program of the request hold already. Less goes first.
+    /// The current usage of the request's namespace and client. Lower usage is served first.
     Has {
-        /// The part that its namespace holds of a limit with fair sharing. With several such limits, the largest
-        /// part.
+        /// The fraction of a fair-sharing limit that the namespace holds. With several such limits,
+        /// the largest fraction.
         part: u64,
-        /// How many acquisitions may already run with the slots that its program keeps. With several limits, the
-        /// lowest number.
+        /// The number of usable copies that the client has pooled. With several limits, the
+        /// minimum.
         kept: u32,
     },
 }
 
-/// The first requests of several queues, in order.
+/// A min-heap of queue heads, for a k-way merge of the queues.
 #[derive(Debug, Default)]
 pub(super) struct Heads(BinaryHeap<Reverse<(Turn, ShapeId)>>);
 
-/// Additional units that namespaces would hold if the first requests of a limit had been granted.
+/// The additional units of a limit that each namespace would hold if the preceding requests were
+/// granted.
 struct Given<'a> {
     limit: &'a LimitKey,
     units: BTreeMap<&'a Name, Units>,
 }
 
 impl Rank {
-    /// `version` is the one in which the request was first seen.
+    /// Creates a rank. `version` is the version at which the request was first observed.
     pub(crate) fn new(priority: i32, arrival: Micros, version: Version, uid: Uid) -> Self {
         Self {
             priority: Reverse(priority),
@@ -75,7 +76,7 @@ impl Rank {
 }
 
 impl Turn {
-    /// The turn of a request that is in no queue.
+    /// Returns the sort key of a request that is not queued.
     pub(crate) fn outside(rank: Rank) -> Self {
         Self::new(Standing::Has { part: 0, kept: 0 }, rank)
     }
@@ -96,7 +97,7 @@ impl Turn {
         self.standing == Standing::KeepsTurn
     }
 
-    /// Whether a request with this standing and rank goes before this one.
+    /// Returns `true` if a request with this fairness key and rank sorts before `self`.
     fn is_after(&self, standing: Standing, rank: &Rank) -> bool {
         (rank.priority, standing, rank) < (self.priority, self.standing, &self.rank)
     }
@@ -107,7 +108,8 @@ impl Heads {
         self.0.push(Reverse((turn, id)));
     }
 
-    /// Takes out the next request. Grants since `put` may have moved it back, so `now` computes its present turn.
+    /// Pops the next request. Grants may have moved an entry back since it was pushed, so entries
+    /// are lazily re-keyed with `current_key`.
     pub(super) fn next(&mut self, now: impl Fn(ShapeId, &Rank) -> Turn) -> Option<(Turn, ShapeId)> {
         while let Some(Reverse((turn, id))) = self.0.pop() {
             let now = now(id, &turn.rank);
@@ -121,8 +123,9 @@ impl Heads {
 }
 
 impl Line {
-    /// The standing of one request of this line. The request that keeps its turn stays first, together with requests
-    /// of its priority that rank before it. All other requests of the line have the standing `others`.
+    /// Returns the fairness key of one request in this queue. The pinned request stays at the
+    /// front, along with requests of equal priority that rank before it. All other requests get
+    /// `others`.
     fn standing(&self, others: Standing, rank: &Rank) -> Standing {
         let kept = self.kept_turn.as_ref();
         match kept.is_some_and(|kept| rank.priority == kept.priority && rank <= kept) {
@@ -133,7 +136,7 @@ impl Line {
 }
 
 impl Context {
-    /// The place of a request among all waiting requests.
+    /// Returns the current sort key of a queued request.
     pub(crate) fn turn(&self, id: ShapeId, rank: &Rank) -> Turn {
         self.turn_after(id, rank, None)
     }
@@ -163,13 +166,14 @@ impl Context {
         }
     }
 
-    /// Whether any request goes before this one in the queues of a limit.
+    /// Returns `true` if any request queued for `limit` sorts before this key.
     pub(super) fn has_ahead(&self, limit: &LimitKey, turn: &Turn) -> bool {
         let mut lines = self.queues.of_limit(limit);
         lines.any(|(_, line)| self.before(line, turn).next().is_some())
     }
 
-    /// How many requests go before this one in the queues of a limit, counted up to a bound.
+    /// Counts the requests queued for `limit` that are ahead of this one, up to
+    /// [`AHEAD_COUNTED_MAX`].
     pub(super) fn ahead(&self, limit: &LimitKey, id: ShapeId, rank: &Rank) -> Ahead {
         let shares = self.limits.get(limit).filter(|it| it.shares_fairly());
         if let (Some(shares), Some(shape)) = (shares, self.queues.shape(id)) {
@@ -185,8 +189,8 @@ impl Context {
             };
             return before.take(AHEAD_COUNTED_MAX).fold(Ahead::default(), count);
         }
-        // Without fair sharing, a grant does not change the order of other requests, so each queue can be counted
-        // alone.
+        // Without fair sharing, a grant does not reorder other requests, so each queue can be
+        // counted independently.
         let turn = self.turn(id, rank);
         let lines = self.queues.of_limit(limit);
         let requests = lines
@@ -198,7 +202,7 @@ impl Context {
         }
     }
 
-    /// The requests of a queue that go before this one.
+    /// Iterates over the requests in one queue that sort before this key.
     fn before<'a>(
         &self,
         line: &'a Line,
@@ -209,8 +213,8 @@ impl Context {
         ranks.take_while(move |rank| turn.is_after(line.standing(others, rank), rank))
     }
 
-    /// The requests in the queues of a limit that could be granted, in the order in which they would be granted if
-    /// room became free for one after the other.
+    /// Iterates over the grantable requests queued for `limit`, in the order in which they would be
+    /// granted as capacity became available.
     pub(crate) fn in_turn<'a>(
         &'a self,
         limit: &'a LimitKey,

@@ -1,12 +1,13 @@
-//! Which request is next: one walk over the first requests of all queues, in order, filling all free slots.
+//! The scheduling pass: visits the queue heads in grant order and fills all free slots, using
+//! backfill with reservations.
 //!
-//! All requests have one order. A request takes everything that it asks for or nothing. A blocked request reserves
-//! slots in its turn. So no request starves among those of its priority, and there are no deadlocks
-//! (docs/internals/design.md, section 4).
+//! All requests share one total order, grants are all-or-nothing, and a blocked request reserves
+//! slots when the pass reaches it. Together, these prevent deadlock, and starvation among requests
+//! of equal priority (docs/internals/design.md, section 4).
 //!
-//! The share that one namespace may hold of a limit is a limit within the limit: a request takes from both, and both
-//! keep their order by the same rules. A request that waits for the share of its namespace reserves slots in that
-//! share only, so requests of other namespaces can pass it.
+//! A namespace's share of a limit acts as a nested limit: a request takes from both, and the same
+//! ordering rules apply to both. A request that is blocked by its namespace's share reserves only
+//! within that share, so requests from other namespaces can overtake it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,8 @@ use crate::data::bounds::{LOCK_RESERVE_AFTER, RESERVE_IN_VAIN_MAX};
 use crate::data::{Amount, LimitKey, LimitKind, Name, Order, Sharing, Span, Tick, Uid, Units};
 use crate::limit::Limit;
 
-/// What is left of one limit, or of a namespace's share of it. A grant takes units, and one of the places for leases
-/// in the limit's status.
+/// The remaining capacity of a limit or of a namespace's share. A grant takes both units and one
+/// lease entry in the limit's status.
 #[derive(Clone, Copy, Debug)]
 struct Left {
     units: Units,
@@ -30,7 +31,7 @@ impl Left {
         leases: usize::MAX,
     };
 
-    /// What a grant of this amount takes of a limit.
+    /// Returns the capacity that a grant of `amount` takes from a limit.
     fn of(amount: Amount) -> Self {
         Self {
             units: amount.units(),
@@ -38,7 +39,7 @@ impl Left {
         }
     }
 
-    /// What a grant of this amount takes of the share of its namespace.
+    /// Returns the capacity that a grant of `amount` takes from its namespace's share.
     fn of_share(amount: Amount) -> Self {
         Self {
             units: amount.held(),
@@ -58,39 +59,38 @@ impl Left {
     }
 }
 
-/// One walk over the queues.
+/// The state of one scheduling pass.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
     heads: Heads,
-    /// The queue whose first request has just been granted.
+    /// The queue whose head was just granted.
     granted: Option<ShapeId>,
-    /// Room left in each limit, without what is reserved.
+    /// The unreserved capacity of each limit.
     room: BTreeMap<LimitKey, Left>,
-    /// Room left in the share that each namespace may hold of a limit, without what is reserved.
+    /// The unreserved capacity of each namespace's share of each limit.
     shares: BTreeMap<Name, BTreeMap<LimitKey, Left>>,
-    /// Limits in which a blocked request has reserved room.
+    /// Limits in which a blocked request has reserved capacity.
     reserved: BTreeSet<LimitKey>,
-    /// Limits with fair sharing in which a blocked request has had its turn already.
+    /// Fair-sharing limits for which this pass has already visited a blocked request.
     blocked: BTreeSet<LimitKey>,
-    /// When to look at a limit again without an event: enough slots will have come back for its first blocked
-    /// request, or a reservation ends.
+    /// The time at which each limit needs another pass, because its first blocked request will fit
+    /// after a refill, or a reservation will expire.
     wakes: BTreeMap<LimitKey, Tick>,
 }
 
-/// The result for the request whose turn it is.
+/// The outcome of a pass for one request.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// The request can be granted.
     Goes(Uid, ShapeId),
-    /// The request asks for the slots of several acquisitions together, and cannot be granted. One acquisition may
-    /// fit.
+    /// The request covers several copies and cannot be granted. A single copy may fit.
     TooMany(Uid),
-    /// The request lacks room, and may have reserved some.
+    /// The request is blocked by insufficient capacity, and may have reserved some.
     Blocked(Blocked),
 }
 
 impl Pass {
-    /// Begins a walk among the requests of these shapes.
+    /// Starts a pass over the queues of `shapes`.
     pub(crate) fn new(shapes: &BTreeSet<ShapeId>, context: &Context) -> Self {
         let mut pass = Self::default();
         for id in shapes {
@@ -105,8 +105,8 @@ impl Pass {
         }
     }
 
-    /// The next request in order. If it can be granted, the caller has to take it out of its queue before the next
-    /// call.
+    /// Returns the outcome for the next request in grant order. If it is grantable, the caller must
+    /// dequeue it before calling this again.
     pub(crate) fn next(&mut self, context: &Context) -> Option<Outcome> {
         if let Some(id) = self.granted.take() {
             self.push_head(id, context);
@@ -143,7 +143,8 @@ impl Pass {
         None
     }
 
-    /// When to look at each limit again, because slots will have come back or a reservation will have ended.
+    /// Returns the time at which each limit needs another pass because of a refill or an expiring
+    /// reservation.
     pub(crate) fn wakes(self) -> BTreeMap<LimitKey, Tick> {
         self.wakes
     }
@@ -156,7 +157,7 @@ impl Pass {
         })
     }
 
-    /// What a namespace may still take of its share of a limit.
+    /// Returns the remaining capacity of a namespace's share of a limit.
     fn share_left(&self, namespace: &Name, key: &LimitKey, context: &Context) -> Left {
         let known = self.shares.get(namespace).and_then(|of| of.get(key));
         let limit = context.limits.get(key);
@@ -166,7 +167,7 @@ impl Pass {
         })
     }
 
-    /// Subtracts `taken` from the room of a limit, and what `amount` counts for from the share of this namespace.
+    /// Subtracts `taken` from the limit's capacity, and `amount` from the namespace's share.
     fn take(
         &mut self,
         namespace: &Name,
@@ -192,7 +193,8 @@ impl Pass {
         shares.insert(key.clone(), left);
     }
 
-    /// The limits that lack room for this shape, or of which its namespace already holds too much.
+    /// Returns the limits that have insufficient capacity for this shape, overall or within its
+    /// namespace's share.
     fn lacking(&self, shape: &Shape, context: &Context) -> Vec<Lack> {
         let lack = |(key, amount): (&LimitKey, Amount)| {
             let share = self.share_left(&shape.namespace, key, context);
@@ -206,7 +208,8 @@ impl Pass {
         takes(shape, context).filter_map(lack).collect()
     }
 
-    /// Reserves room for a blocked request, and notes when it may be granted. Returns whether it keeps its turn.
+    /// Reserves capacity for a blocked request and schedules wakeups for it. Returns `true` if the
+    /// request is pinned.
     fn keep_for(
         &mut self,
         shape: &Shape,
@@ -216,8 +219,8 @@ impl Pass {
     ) -> bool {
         let lefts = self.note_wakes(shape, lacking, context);
         let keeps_turn = self.reserve(shape, turn, lacking, context);
-        // Later requests in this limit need no time of their own: they are looked at when the request with the
-        // reservation can go.
+        // Later requests for this limit need no separate wakeup, because the wakeup for the
+        // reserving request triggers a pass.
         for (key, before) in lefts {
             if self.left(&key, context).units < before {
                 self.reserved.insert(key);
@@ -226,8 +229,8 @@ impl Pass {
         keeps_turn
     }
 
-    /// Notes when enough slots will have come back with time for a blocked request. Returns the limits to which this
-    /// applies, with the room left in each.
+    /// Schedules a wakeup for when enough slots will have refilled for a blocked request. Returns
+    /// the affected limits with the remaining units of each.
     fn note_wakes(
         &mut self,
         shape: &Shape,
@@ -258,18 +261,18 @@ impl Pass {
         lefts
     }
 
-    /// Reserves room for a blocked request, so that later requests cannot take it.
+    /// Reserves capacity for a blocked request, so that later requests cannot take it.
     ///
-    /// If the request lacks room in one limit only, the reservation brings its turn nearer. If it also lacks room in
-    /// another limit, the slots reserved here may lie idle until that one has room, so they are reserved for a
-    /// limited time.
+    /// If only one limit blocks the request, the reservation brings its grant closer. If another
+    /// limit also blocks it, the reserved slots may sit idle until that limit has capacity, so the
+    /// reservation expires.
     ///
-    /// A request that waits for the share of its namespace reserves nothing from other namespaces: their slots would
-    /// not help it.
+    /// A request that is blocked by its namespace's share reserves nothing from other namespaces,
+    /// because their slots would not help it.
     ///
-    /// Returns whether the request keeps its turn. On a limit with fair sharing the order changes with each grant, so
-    /// a large request might never be first for long enough while small ones of its namespace are granted. It
-    /// therefore stays first from the moment when it was first and the free slots were too few for it.
+    /// Returns `true` if the request is pinned. With fair sharing, every grant changes the order,
+    /// so small requests could starve a large one from the same namespace. A request is therefore
+    /// pinned to the front once it is first and the free slots are insufficient for it.
     fn reserve(&mut self, shape: &Shape, turn: &Turn, lacking: &[Lack], context: &Context) -> bool {
         let now = context.now;
         let waited = now.server.since(turn.rank.arrival);
@@ -280,8 +283,8 @@ impl Pass {
                 continue;
             };
             let waits_here = lacking.iter().any(|lack| lack.limit == *key);
-            // `from`: how long a request waits before it reserves. `keeps`: what it reserves; `None` means all free
-            // units.
+            // `delay` is how long the request waits before it reserves. `reservation` is the
+            // amount, where `None` means all free units.
             let (from, keeps) = match (spec.order, key.kind) {
                 (Order::Strict, _) => (Span(0), None),
                 (Order::Backfill { .. }, LimitKind::Lock)
@@ -290,7 +293,7 @@ impl Pass {
                     (Span(0), None)
                 }
                 (Order::Backfill { .. }, LimitKind::Lock) => (LOCK_RESERVE_AFTER, Some(amount)),
-                // Slots that come back with time are soon enough for it, unless smaller requests take them first.
+                // The refill will soon cover the request, unless smaller requests consume it first.
                 (Order::Backfill { .. }, LimitKind::Limit)
                     if waits_here && spec.decay.is_some() =>
                 {
@@ -334,8 +337,8 @@ impl Pass {
     }
 }
 
-/// Whether the first request of a shape lacks room only because of reservations, which do not hold it back: it replaces a pod of
-/// the same service, and that service will hold no more slots than before.
+/// Returns `true` if the head of a queue is blocked only by reservations and may bypass them: it
+/// replaces a pod of the same workload, and the workload will hold no more slots than before.
 fn may_replace(
     id: ShapeId,
     shape: &Shape,
@@ -353,7 +356,7 @@ fn may_replace(
             return false;
         };
         let (units, vacant) = (amount.units(), &context.vacant);
-        // What is being granted to the service has not been counted as taken again.
+        // Grants in progress for this workload have not been deducted from its credit yet.
         let others = granting.saturating_mul(units);
         limit.free(now) >= units
             && limit.lease_room() > 0
@@ -362,7 +365,8 @@ fn may_replace(
     })
 }
 
-/// The limits of a shape that need room, with the amounts. Missing and disabled limits are left out.
+/// Iterates over the limits of a shape that must have capacity, with their amounts. Skips missing
+/// and disabled limits.
 pub(super) fn takes<'a>(
     shape: &'a Shape,
     context: &'a Context,

@@ -1,12 +1,14 @@
-//! Slots that a service has given up with one of its pods, and may take again with the next one.
+//! Replacement credit: slots that a workload released with one pod and may take again with the
+//! next.
 //!
-//! The pods of a Deployment, a StatefulSet or a DaemonSet run until they are replaced. While a large request reserves free
-//! slots, the replacement of such a pod would wait for that request, which waits for the other pods of the service, which
-//! Kubernetes replaces only when the first one is ready. So a replacement passes reservations, as long as its service holds no
-//! more slots than before. Pods of Jobs end by themselves, and have no such right.
+//! The pods of a Deployment, StatefulSet or DaemonSet run until they are replaced. If a large
+//! request has reserved the free slots, a rollout could deadlock: the replacement pod waits for
+//! that request, which waits for the workload's other pods, which Kubernetes replaces only after
+//! the first replacement is ready. A replacement therefore bypasses reservations as long as its
+//! workload holds no more slots than before. Job pods run to completion, and get no credit.
 //!
-//! This is memory of the process. After a change of leader, a pod of a service that waited before counts as a replacement
-//! for a while. Tested by `testing/services.rs`.
+//! Credit is not persisted. For a while after a leader change, any pod of such a workload that was
+//! already waiting counts as a replacement. Tested in `ledger/tests/services.rs`.
 
 use std::collections::BTreeMap;
 
@@ -15,32 +17,33 @@ use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
 
 use super::Turn;
 
-/// Label of pods that a ReplicaSet has made: the hash of their template, which is also a part of their names.
+/// The label on ReplicaSet pods that contains the template hash, which is also part of the pod
+/// name.
 const TEMPLATE_HASH: &str = "pod-template-hash";
-/// Label of pods that a StatefulSet has made.
+/// The label on StatefulSet pods.
 const POD_OF_SET: &str = "statefulset.kubernetes.io/pod-name";
-/// Label of pods that a StatefulSet or a DaemonSet has made.
+/// The label on StatefulSet and DaemonSet pods.
 const REVISION: &str = "controller-revision-hash";
-/// Random letters at the end of a generated name.
+/// The length of the random suffix of a generated name.
 const RANDOM_LETTERS: usize = 5;
 
-/// What services have given up lately.
+/// The units that each workload has recently released.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Vacant {
     units: BTreeMap<(LimitKey, Name, Name), (Units, Tick)>,
-    /// When entries that are too old are removed next.
+    /// The time of the next sweep for expired entries.
     swept_at: Tick,
-    /// When this process began to lead.
+    /// The time at which this process became the leader.
     leads_since: Now,
 }
 
 impl Vacant {
-    /// A term begins: what services gave up before it is unknown.
+    /// Records the start of a leadership term. Credit from before the term is unknown.
     pub(crate) fn begin(&mut self, now: Now) {
         self.leads_since = now;
     }
 
-    /// A pod of this service has given up units of a limit.
+    /// Credits a pod's workload with the units that the pod released.
     pub(crate) fn leave(&mut self, limit: &LimitKey, pod: &RequestView, units: Units, now: Tick) {
         let Some(service) = service_of(pod) else {
             return;
@@ -58,7 +61,7 @@ impl Vacant {
         *until = now.after(REPLACED_WITHIN);
     }
 
-    /// A pod of this service has got units of a limit.
+    /// Deducts the units granted to a pod from its workload's credit.
     pub(crate) fn fill(&mut self, limit: &LimitKey, pod: &RequestView, units: Units) {
         let Some(service) = service_of(pod) else {
             return;
@@ -72,7 +75,7 @@ impl Vacant {
         }
     }
 
-    /// How many units of a limit the next pods of a service may take in spite of reservations.
+    /// Returns the units of a limit for which a workload's next pods may bypass reservations.
     pub(super) fn left(
         &self,
         limit: &LimitKey,
@@ -91,8 +94,8 @@ impl Vacant {
     }
 }
 
-/// The name of the Deployment, StatefulSet or DaemonSet to which a pod belongs, by its labels and its name. `None` for other
-/// pods.
+/// Infers the name of a pod's Deployment, StatefulSet or DaemonSet from the pod's labels and name.
+/// Returns `None` for other pods.
 pub(crate) fn service_of(pod: &RequestView) -> Option<Name> {
     let name = pod.name.as_str();
     let label = |key: &str| pod.labels.get(key).map(Name::as_str);
@@ -104,7 +107,7 @@ pub(crate) fn service_of(pod: &RequestView) -> Option<Name> {
     let Some(hash) = label(TEMPLATE_HASH) else {
         return label(REVISION).map(|_| generated.trim_end_matches('-').into());
     };
-    // A long name lacks the end of the hash, or all of it.
+    // In a long name, the hash is truncated or missing.
     let generated = generated.trim_end_matches('-');
     let lengths = (0..=hash.len()).rev();
     let mut cut = lengths.filter_map(|length| {

@@ -1,4 +1,4 @@
-//! The places of requests in the queues, and what requests take, as plain values.
+//! Value types for the queues: shapes, queue states, shortfalls and pooled claims.
 
 use std::collections::BTreeMap;
 
@@ -6,41 +6,44 @@ use super::{Rank, ShapeId};
 use crate::data::{Amount, LimitKey, Name, Tick, Uid, Units};
 use crate::messages::Cause;
 
-/// Everything about a request that decides whether it can be granted.
+/// The properties of a request that determine whether it can be granted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Shape {
     pub(crate) namespace: Name,
     pub(crate) ignore_missing: bool,
     pub(crate) demand: BTreeMap<LimitKey, Amount>,
-    /// The program that asks, if it reuses its claims. The slots that it keeps already decide its place in the order.
+    /// The requesting client, if it reuses claims. The slots that it has already pooled affect the
+    /// grant order.
     pub(crate) program: Option<Name>,
-    /// The Deployment, StatefulSet or DaemonSet that replaces the pod. Its next pod may pass reservations.
+    /// The Deployment, StatefulSet or DaemonSet that owns the pod. Its replacement pods may bypass
+    /// reservations.
     pub(crate) service: Option<Name>,
-    /// It asks for a part of a rate: its program holds the slots, and they come back to that program with time.
+    /// Whether the request is for a rate allotment: the client holds the slots and refills them
+    /// locally.
     pub(crate) is_part_of_rate: bool,
-    /// It asks for the slots of several acquisitions together, although one acquisition would be enough.
+    /// Whether the request covers several copies, although one would be enough.
     pub(crate) is_for_several: bool,
 }
 
 impl Shape {
-    /// Whether slots of the limit from which it takes this amount have to come back with time.
+    /// Returns `true` if taking `amount` requires a limit with decay.
     pub(crate) fn is_for_rate(&self, amount: Amount) -> bool {
         self.is_part_of_rate || amount.is_rate()
     }
 }
 
-/// The place of a request in the queues.
+/// The state of a request with respect to the queues.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Place {
-    /// In no queue: it does not wait.
+    /// The request is not waiting.
     NotWaiting,
-    /// In the queue of its shape.
+    /// The request is in its shape's queue.
     Queued(ShapeId, Rank),
-    /// In no queue, for a reason of its own, though its shape is known.
+    /// The request has a known shape, but is not queued for a reason specific to this request.
     Ineligible(ShapeId, Cause),
-    /// Its grant is under way.
+    /// The grant is in progress.
     Granting(ShapeId),
-    /// In no queue: what it takes cannot be determined, for this cause.
+    /// The request is not queued, because its shape cannot be determined.
     Unresolvable(Cause),
 }
 
@@ -53,47 +56,49 @@ impl Place {
     }
 }
 
-/// A request that cannot be granted now.
+/// A request that cannot be granted yet.
 #[derive(Debug)]
 pub(crate) struct Blocked {
     pub(crate) uid: Uid,
     pub(crate) shape: ShapeId,
-    /// What it lacks.
+    /// The limits that block the request.
     pub(crate) lacking: Vec<Lack>,
-    /// It goes before others until it is granted, whatever its namespace gets meanwhile.
+    /// Whether the request stays at the front until it is granted, regardless of other grants to
+    /// its namespace.
     pub(crate) keeps_turn: bool,
 }
 
-/// A limit that lacks room for a request.
+/// A limit that has insufficient capacity for a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Lack {
     pub(crate) limit: LimitKey,
-    /// The namespace of the request holds too much of the limit, so slots of other namespaces would not help.
+    /// Whether the request exceeds its namespace's share, so that slots from other namespaces would
+    /// not help.
     pub(crate) of_share: bool,
 }
 
-/// A claim that a program reuses, as one limit counts it.
+/// A claim that a client reuses, as counted by one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KeptClaim {
     pub(crate) program: Name,
     pub(crate) namespace: Name,
     pub(crate) priority: i32,
-    /// Units that one acquisition holds.
+    /// The units held by one copy.
     pub(crate) each: Units,
-    /// How many acquisitions may use the claim at the same time.
+    /// The number of acquisitions that may use the claim concurrently.
     pub(crate) copies: u32,
-    /// How many of these acquisitions the program was asked to keep at most.
+    /// The number of copies that the client may retain after a recall.
     pub(crate) allowed: u32,
-    /// Since when it is kept.
+    /// When the claim was first pooled.
     pub(crate) since: Tick,
-    /// When its program was last asked for some of it.
+    /// When the claim was last recalled.
     pub(crate) asked: Tick,
-    /// It was released, and its lease is being removed.
+    /// Whether the claim has been released and its lease is being removed.
     pub(crate) is_leaving: bool,
 }
 
 impl KeptClaim {
-    /// How many acquisitions may start to use the claim, without those that the program was asked to give back.
+    /// Returns the number of copies available to new acquisitions, excluding recalled copies.
     pub(crate) fn usable(&self) -> u32 {
         match self.is_leaving {
             true => 0,
@@ -101,20 +106,22 @@ impl KeptClaim {
         }
     }
 
-    /// Units that this many acquisitions hold.
+    /// Returns the units held by `copies` copies.
     pub(crate) fn units(&self, copies: u32) -> Units {
         self.each.saturating_mul(Units::from(copies))
     }
 }
 
-/// A waiting request that needs slots which programs keep.
+/// A waiting request on whose behalf pooled slots are recalled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waits<'a> {
-    /// Its program, if that reuses claims as well.
+    /// The request's client, if it also reuses claims.
     pub(crate) program: Option<&'a Name>,
-    /// Its priority, if a request of a higher priority is waiting for the same limit. It then recalls no claim of a
-    /// higher priority. Otherwise it recalls any, because such a claim may be idle.
+    /// The request's priority, if a higher-priority request is waiting for the same limit. In that
+    /// case it recalls no claim of higher priority. Otherwise it may recall any claim, because the
+    /// claim may be idle.
     pub(crate) outranked: Option<i32>,
-    /// Set if only slots of this namespace would help, because the namespace already holds its share.
+    /// The request's namespace, if that already holds its full share, so that only its own slots
+    /// would help.
     pub(crate) within: Option<&'a Name>,
 }

@@ -1,7 +1,7 @@
-//! Why a request waits: obstacles other than missing room, and the explanation that people read.
+//! Determines why a request is waiting, and builds the message for users.
 //!
-//! This module changes nothing. A request that cannot be granted for another reason than missing room blocks no other
-//! request and reserves nothing.
+//! This module is read-only. An obstacle is any cause other than insufficient capacity. A request
+//! with an obstacle reserves nothing and blocks no other request.
 
 use super::pass::takes;
 use super::{Context, Place, Shape, ShapeId};
@@ -11,14 +11,16 @@ use crate::messages::{
     Cause, Crowd, WaitMessage, explain, in_namespace, misspelt, other_kind, too_large,
 };
 
-/// Most names that are compared with one that does not exist. Requests can name any number of them.
+/// The maximum number of names compared with a missing name. Bounded, because requests can
+/// reference any number of missing limits.
 const COMPARED_MAX: usize = 10_000;
-/// Most namespaces in which a name is searched for that does not exist in its own. A search costs more than a comparison.
+/// The maximum number of other namespaces searched for a missing name. A search costs more than a
+/// comparison.
 const SEARCHED_MAX: usize = 1_000;
 
 impl Context {
-    /// Why no request of this shape can be granted now, however many slots are free. `resuming` is a request that may
-    /// already have leases, from an earlier leader.
+    /// Returns the cause that prevents granting this shape regardless of free capacity. `resuming`
+    /// is a request that may already have leases from an earlier leader.
     pub(crate) fn obstacle(&self, shape: &Shape, resuming: Option<&Uid>) -> Option<Cause> {
         let mut first = None;
         for (key, amount) in &shape.demand {
@@ -79,8 +81,8 @@ impl Context {
         (!limit.is_counted()).then(|| Cause::NotCounted(key.clone()))
     }
 
-    /// Set if this shape asks a limit for a rate, but slots of that limit do not come back with time. If a worker's
-    /// limit does not exist yet, its family is checked.
+    /// Returns a cause if this shape requests a rate from a limit without decay. If a worker's
+    /// limit does not exist yet, checks its family.
     pub(crate) fn without_decay(&self, shape: &Shape) -> Option<Cause> {
         let demand = shape.demand.iter();
         let mut rates = demand.filter(|(_, amount)| shape.is_for_rate(**amount));
@@ -95,7 +97,8 @@ impl Context {
         lacks.map(Cause::NoDecay)
     }
 
-    /// Why no request of this shape can be granted now, even at the front of the queue: an obstacle, or missing room.
+    /// Returns the cause that blocks this shape even at the front of the order: an obstacle or
+    /// insufficient capacity.
     pub(crate) fn why_shape(&self, shape: &Shape) -> Option<Cause> {
         if let Some(cause) = self.obstacle(shape, None) {
             return Some(cause);
@@ -116,24 +119,25 @@ impl Context {
         full.map(|(key, ..)| Cause::LeasesFull(key.clone()))
     }
 
-    /// Why the queue of a shape waits: what its requests lack, or a limit in which other requests go before its first
-    /// one.
+    /// Returns the cause that blocks a shape's queue: either the shape's own cause, or a limit for
+    /// which other requests are ahead.
     pub(crate) fn why_queue(&self, id: ShapeId) -> Option<Cause> {
         let shape = self.queues.shape(id)?;
         self.why_shape(shape).or_else(|| {
             let first = self.turn(id, self.queues.head(id)?);
             let keys = || takes(shape, self).map(|(key, _)| key);
             let kept = keys().find(|key| self.has_ahead(key, &first));
-            // The first request is about to be granted, and the requests behind it wait for their turn.
+            // The head is about to be granted, and the rest of the queue is waiting behind it.
             let kept = kept.or_else(|| keys().next())?;
             Some(Cause::Reserved(kept.clone()))
         })
     }
 
-    /// The limit that the queue of a shape waits for.
+    /// Returns the limit that blocks a shape's queue.
     pub(crate) fn queue_waits_for(&self, id: ShapeId) -> Option<LimitKey> {
         let demand = &self.queues.shape(id)?.demand;
-        // Most requests name one limit, and then every cause is about that limit.
+        // Fast path: most requests reference a single limit, and then every cause refers to that
+        // limit.
         if let (1, Some((only, _))) = (demand.len(), demand.first_key_value())
             && self.limits.existing(only).is_some()
         {
@@ -142,7 +146,8 @@ impl Context {
         self.why_queue(id)?.limit().cloned()
     }
 
-    /// Why a request at this place waits now. `None`: it does not wait, or it is about to be granted.
+    /// Returns why a request in this state is waiting, or `None` if it is not waiting or is about
+    /// to be granted.
     pub(crate) fn why(&self, place: &Place) -> Option<Cause> {
         let (id, rank) = match place {
             Place::Unresolvable(cause) | Place::Ineligible(_, cause) => return Some(cause.clone()),
@@ -155,7 +160,8 @@ impl Context {
         (!goes).then_some(cause)
     }
 
-    /// Set if the namespace of this shape holds so much of a limit that one more request exceeds its share.
+    /// Returns a cause if one more request of this shape would exceed its namespace's share of a
+    /// limit.
     pub(crate) fn lacks_share(&self, shape: &Shape) -> Option<Cause> {
         let mut demand = shape.demand.iter();
         let full = demand.find(|(key, amount)| {
@@ -165,7 +171,8 @@ impl Context {
         full.map(|(key, _)| Cause::NamespaceFull(key.clone()))
     }
 
-    /// Whether requests of this shape cannot be granted before a limit changes. No other request waits behind them.
+    /// Returns `true` if this shape cannot be granted until a limit changes. No other request waits
+    /// behind such a shape.
     pub(crate) fn never_fits(&self, shape: &Shape) -> bool {
         let cause = self.obstacle(shape, None);
         matches!(
@@ -179,13 +186,13 @@ impl Context {
         )
     }
 
-    /// What a request of this namespace may have meant by a limit or lock that does not exist. A second one under the
-    /// wrong name would protect nothing.
+    /// Returns a "did you mean" hint for a limit or lock that does not exist. Creating a duplicate
+    /// under the wrong name would protect nothing.
     pub(crate) fn meant(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
         if let Some(slots) = missing.meant_as_slots() {
             return Some(slots);
         }
-        // Names are told only to those who may use the limit.
+        // Disclose a name only to namespaces that may use the limit.
         let is_there =
             |key: &LimitKey| self.limits.existing(key).is_some() && self.serves(key, namespace);
         let other = missing.other_kind();
@@ -201,13 +208,14 @@ impl Context {
         alike.find(|key| is_there(key)).map(misspelt)
     }
 
-    /// Why a request of this namespace waits, in a sentence with the current numbers.
+    /// Returns a message that explains `cause` with the current numbers.
     pub(crate) fn explain(&self, place: &Place, namespace: &Name, cause: &Cause) -> WaitMessage {
         self.explain_among(place, namespace, cause, true, None)
     }
 
-    /// Like `explain`. If `knows_all` is false, other requests may be unknown, so the sentence does not say how many
-    /// are ahead. `reserver` is the request for which room is reserved, in words.
+    /// Like [`explain`](Self::explain), but omits the queue position unless `knows_all` is set,
+    /// because other requests may be unknown. `reserver` describes the request that holds the
+    /// reservation.
     pub(crate) fn explain_among(
         &self,
         place: &Place,
@@ -273,14 +281,14 @@ mod tests {
         };
         let nothing =
             "limit ns/matlab does not exist; create it, or run without it (if-missing: Ignore)";
-        let there = "limit ns/matlab does not exist; limit platform/matlab does, and serves this namespace: write platform/matlab to use it";
+        let there = "limit ns/matlab does not exist; limit platform/matlab exists and serves this namespace: write platform/matlab to use it";
         for (admits, said) in [
             (Admits::All, there),
             (Admits::Same, nothing),
             (Admits::Selector(vec![gold]), nothing),
         ] {
             let mut world = World::new(1, 0, 1);
-            // Another one of that name comes first, and is only for its own namespace.
+            // A limit with the same name sorts first, but serves only its own namespace.
             for (namespace, admits) in [("closed", Admits::Same), ("platform", admits)] {
                 let key = LimitKey::new(LimitKind::Limit, namespace.into(), "matlab".into());
                 let spec = LimitSpec {

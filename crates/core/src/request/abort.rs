@@ -1,10 +1,11 @@
-//! Takes back a grant, and ends a request that gives up: *abort first* (docs/internals/design.md 5.1).
+//! Rolls back a grant, or stops a request from waiting, by the *abort first* rule
+//! (docs/internals/design.md 5.1).
 //!
-//! The controller raises the attempt with a patch that tests the uid, the old attempt and that the gate is still
-//! there. Only when that patch is durable may leases of older attempts be removed. Before it is sent, live reads of
-//! the request and of its limits show that no controller of a higher epoch is at work, because the caches of a
-//! deposed leader may be old. When the timeout of a request has passed, its attempt is raised to the last one, and
-//! then the request is failed.
+//! The controller raises the attempt with a patch that tests the UID, the old attempt and the
+//! presence of the gate. Leases of older attempts may be removed only after that patch is durable.
+//! A deposed leader's caches may be stale, so before the patch is sent, live reads of the request
+//! and its limits confirm that no controller with a higher epoch is active. A request that times
+//! out is first raised to the final attempt, and then failed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,43 +17,43 @@ use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tic
 use crate::messages::Cause;
 use crate::queue::{Context, Place};
 
-/// An attempt being raised.
+/// An abort in progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Abort {
     from: Attempt,
     to: Attempt,
     why: Why,
-    /// What is written on a claim that gets nothing.
+    /// The status message for a claim that is denied or times out.
     message: Arc<str>,
     pub(super) sending: Sending,
-    /// A live read of the request has to confirm its state before the patch is sent.
+    /// Whether the request must be read live before the patch is sent.
     pub(super) unread: bool,
-    /// Limits that have to be read live before the patch is sent, to show that no controller of a higher epoch has
-    /// written them.
+    /// Limits that must be read live before the patch is sent, to confirm that no controller with a
+    /// higher epoch has written them.
     pub(super) unconfirmed: BTreeSet<LimitKey>,
 }
 
-/// Why an attempt is raised.
+/// The reason for raising an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Why {
     /// The request's annotations or labels changed.
     Edited,
-    /// It is being deleted.
+    /// The request is being deleted.
     Deleting,
-    /// What it had been given no longer fits, or is gone.
+    /// A lease of the grant no longer fits, or is gone.
     LostFit,
-    /// A limit that it names is recounted.
+    /// One of the request's limits is being recounted.
     Recount,
-    /// Its timeout has passed.
+    /// The request timed out.
     TimedOut,
-    /// The API server refuses the patch that opens its gate.
+    /// The API server keeps rejecting the patch that opens the gate.
     OpeningRefused,
-    /// It is refused for this cause, on arrival or because a newer request has replaced it.
+    /// The request was denied on arrival, or superseded by a newer request.
     Denied(Cause),
 }
 
 impl Request {
-    /// Ends a grant or a wait, for this reason.
+    /// Stops a grant or a wait. Raises the attempt unless it is safe to simply resume waiting.
     pub(super) fn stop(&mut self, why: Why, context: &Context, actions: &mut Actions) {
         self.cancel_queued(actions);
         let has_current = |(_, of): (&LimitKey, Attempt)| Some(of) >= self.view.attempt;
@@ -72,12 +73,13 @@ impl Request {
         }
     }
 
-    /// A limit that it names is recounted: no grant that began before may be finished.
+    /// Stops the grant for a recount. No grant that started before the recount may complete.
     pub(crate) fn stop_for_recount(&mut self, context: &Context, actions: &mut Actions) {
         self.stop(Why::Recount, context, actions);
     }
 
-    /// Raises the attempt. That makes every older lease void, and every older patch that opens the gate.
+    /// Starts raising the attempt, which invalidates all older leases and any older patch that
+    /// would open the gate.
     pub(super) fn abort(&mut self, why: Why, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         let Some(from) = self.view.attempt else {
@@ -87,10 +89,10 @@ impl Request {
         let above = leases.fold(from, Attempt::max);
         let to = match why {
             Why::TimedOut | Why::Denied(_) => Attempt::TimedOut,
-            // No attempt is above the last one. A lease of the last attempt belongs to a pod that had given up, and
-            // whose gate was then removed by hand. If a restored backup shows the gate again, the pod gives up again.
-            // With any lower attempt, the lease would stay above it, and its attempt would be raised again without
-            // end.
+            // There is no attempt above the final one. A lease with the final attempt belongs to a
+            // pod that timed out and then had its gate removed manually. If a restore from backup
+            // brings the gate back, the pod must time out again: any lower attempt would stay below
+            // the lease's, and would be raised indefinitely.
             Why::Edited | Why::Deleting | Why::LostFit | Why::Recount | Why::OpeningRefused => {
                 above.next().unwrap_or(Attempt::TimedOut)
             }
@@ -98,8 +100,8 @@ impl Request {
         if to <= from {
             return;
         }
-        // The message is composed now, because the request has no cause of its own to wait while its attempt is
-        // raised. It is written only on a claim that gives up for good.
+        // Build the message now, because the original cause is no longer available once the abort
+        // has started. It is written only to a claim that reaches the final attempt.
         let message = if let Why::Denied(cause) = &why {
             context.explain(&self.place, &self.view.namespace, cause)
         } else if self.is_claim() && to == Attempt::TimedOut {
@@ -111,7 +113,8 @@ impl Request {
         let refusal = self
             .sending_mut()
             .and_then(|sending| sending.message.take());
-        // A recount begins with a write of our own epoch and a consistent list: that is proof enough.
+        // A recount starts with a write of our epoch and a consistent list, so no further reads are
+        // needed.
         let is_proven = why == Why::Recount;
         self.phase = Phase::Aborting(Abort {
             from,
@@ -135,14 +138,15 @@ impl Request {
         self.send_abort(context, actions);
     }
 
-    /// Limits that a newer leader would have written if it had granted anything to this request.
+    /// Returns the limits that a newer leader would have written if it had granted this request
+    /// anything.
     fn written_by_rivals(&self, context: &Context) -> BTreeSet<LimitKey> {
         let exists = |key: &&LimitKey| context.limits.existing(key).is_some();
         let keys = self.named.iter().chain(&self.held);
         keys.filter(exists).cloned().collect()
     }
 
-    /// Its attempt is being raised: takes the next step of that.
+    /// Advances an abort in progress.
     pub(super) fn go_on_aborting(&mut self, context: &Context, actions: &mut Actions) {
         let Phase::Aborting(abort) = &self.phase else {
             return;
@@ -151,8 +155,8 @@ impl Request {
             self.abort_done(context, actions);
             return;
         }
-        // The attempt cannot be raised, although the API server answers. The request says why, and only an operator
-        // can free its slots.
+        // The API server is responding, but the attempt cannot be raised. Report the cause on the
+        // request; only an operator can free its slots.
         if let Some(id) = self.place.shape()
             && abort
                 .sending
@@ -166,7 +170,7 @@ impl Request {
         self.send_abort(context, actions);
     }
 
-    /// Asks for the live reads that are missing, then for the patch.
+    /// Requests any outstanding live reads, and sends the patch once they have completed.
     fn send_abort(&mut self, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         let Phase::Aborting(abort) = &mut self.phase else {
@@ -207,10 +211,11 @@ impl Request {
         }
     }
 
-    /// The attempt was raised, by us or by another writer.
+    /// Completes the abort after this or another writer has raised the attempt.
     ///
-    /// If this patch failed at first too, then what stopped both has ended, such as the outage of a webhook. Then the request
-    /// may be granted again at once.
+    /// A request whose gate could not be opened is normally parked. However, if the abort patch
+    /// also failed at first, both patches had a common cause that is now resolved, such as a
+    /// webhook outage, so the request is eligible again immediately.
     fn abort_done(&mut self, context: &Context, actions: &mut Actions) {
         actions.push(Action::Aborted);
         if let Phase::Aborting(abort) = &mut self.phase
@@ -226,8 +231,8 @@ impl Request {
         actions.push(Action::Again);
     }
 
-    /// Whether raising its attempt has failed for so long that nothing should wait for it. `None`: its attempt is not
-    /// being raised.
+    /// Returns whether the abort has been failing for so long that nothing should wait for it, or
+    /// `None` if no abort is in progress.
     pub(crate) fn abort_fails(&self, now: Tick) -> Option<bool> {
         match &self.phase {
             Phase::Aborting(abort) => Some(abort.sending.has_failed_for(RECOUNT_PATIENCE, now)),
@@ -237,7 +242,8 @@ impl Request {
 }
 
 impl Abort {
-    /// Raises the attempt of a claim. With the last attempt the claim says that it gets nothing.
+    /// Returns the patch that raises a claim's attempt. For the final attempt, the patch also sets
+    /// a terminal phase.
     fn for_claim(&self) -> ClaimAction {
         let from = self.from;
         if self.to != Attempt::TimedOut {

@@ -1,8 +1,8 @@
-//! Takes in what the API server shows of a request: new versions, live reads, and answers to patches.
+//! Updates a request from watch events, live reads and patch responses.
 //!
-//! After a patch that was refused or not answered, the pod is read: the version read shows whether the patch was
-//! applied. Absence from a watch proves nothing. Only a live read shows that a pod is gone, or that a restored backup
-//! has taken it back to an older version.
+//! After a patch is rejected or times out, a live read determines whether it was applied. Absence
+//! from a watch proves nothing: only a live read can prove that an object is gone, or that a
+//! restore from backup has rolled it back.
 
 use super::job::may_leave_pods;
 use super::sending::Sent;
@@ -15,7 +15,7 @@ use crate::messages::Notice;
 use crate::queue::Context;
 
 impl Request {
-    /// Takes in a version that was shown. Returns whether it is new.
+    /// Records an observed version. Returns `true` if it is newer than the known one.
     pub(crate) fn see(&mut self, view: Box<RequestView>, now: Tick) -> bool {
         if self.is_unresolved() {
             let held = std::mem::take(&mut self.held);
@@ -33,8 +33,9 @@ impl Request {
         is_newer
     }
 
-    /// The list of a watch shows this version. If it is older than the known version, or contradicts it, either a
-    /// backup was restored, or the answer to a patch came before the list. A live read shows which.
+    /// Returns `true` and schedules a live read if a relisted version is older than the known one,
+    /// or contradicts it. Either a backup was restored or a patch response overtook the list, and
+    /// only a live read can tell which.
     pub(crate) fn is_doubted_by(&mut self, view: &RequestView, now: Tick) -> bool {
         let older = view.version < self.view.version;
         let other = view.version == self.view.version && *view != *self.view;
@@ -45,20 +46,20 @@ impl Request {
         doubted
     }
 
-    /// The list that showed it may be older than what the watch has shown since, so it may be gone already. It counts
-    /// as unwatched until the watch shows it or a live read finds it.
+    /// Marks a request that was discovered by a list as unwatched, so that it is polled until the
+    /// watch delivers it. The list may be older than the watch, so the object may already be gone.
     pub(crate) fn doubt_listed(&mut self, now: Tick) {
         self.presence.mark_unwatched();
         self.live_read.schedule(now.after(RECHECK_EVERY));
     }
 
-    /// The watch no longer shows it. `last` is the last version that the watch has shown.
+    /// Handles the request leaving the watch. `last` is the last version that the watch delivered.
     pub(crate) fn vanish(&mut self, last: Version, now: Tick) {
         self.presence.on_deleted_event(last, self.view.version);
         self.live_read.schedule(now);
     }
 
-    /// It was missing when the watch listed again. Returns whether that is new.
+    /// Handles the request's absence from a relist. Returns `true` if it needs to be reconciled.
     pub(crate) fn miss(&mut self, now: Tick) -> bool {
         let is_news = self.presence.on_missing_from_list(self.view.version);
         if is_news {
@@ -67,14 +68,14 @@ impl Request {
         is_news
     }
 
-    /// Notes that this node is out of service. Returns whether that concerns the request.
+    /// Records that a node is out of service. Returns `true` if the request is bound to that node.
     pub(crate) fn note_node_out(&mut self, node: &Name) -> bool {
         let concerns = self.view.node.as_ref() == Some(node);
         self.node_out |= concerns;
         concerns
     }
 
-    /// Asks for a live read, not before its pause is over.
+    /// Requests a live read as soon as the schedule allows.
     pub(super) fn want_read(&self, context: &Context, actions: &mut Actions) {
         if !self.presence.pods_may_remain() && self.live_read.poll_ready(context.now.tick, actions)
         {
@@ -82,7 +83,7 @@ impl Request {
         }
     }
 
-    /// Asks for a live read, for the router.
+    /// Requests a live read on behalf of the ledger, even for a deleted Job.
     pub(crate) fn read_soon(&self, context: &Context, actions: &mut Actions) {
         if self.presence.pods_may_remain() {
             actions.push(Action::Read);
@@ -91,7 +92,7 @@ impl Request {
         }
     }
 
-    /// Begins a live read, unless one is under way.
+    /// Starts a live read, unless one is in flight.
     pub(crate) fn begin_read(&mut self) -> Option<Effect> {
         if !self.live_read.start() {
             return None;
@@ -105,32 +106,34 @@ impl Request {
         })
     }
 
-    /// The live read was not answered.
+    /// Handles a live read that got no response.
     pub(crate) fn read_failed(&mut self, now: Tick) {
         self.live_read.fail(&self.view.uid, now);
     }
 
-    /// The live read has proved that it is gone.
+    /// Handles a live read that did not find the object.
     pub(crate) fn is_not_there(&mut self) {
         self.live_read.finish();
         self.presence
             .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
     }
 
-    /// The live read has found it. Returns whether the version is older than the one known when the read began. This
-    /// happens only after a backup was restored, and then the older version is the true one.
+    /// Handles a live read that found the object. Returns `true` if its version is older than the
+    /// one known when the read started. That only happens after a restore from backup, in which
+    /// case the older version is authoritative.
     pub(crate) fn is_there(&mut self, view: &RequestView, now: Tick) -> bool {
         self.live_read.finish_and_schedule(now.after(RECHECK_EVERY));
         view.version < self.read_base
     }
 
-    /// The watch does not show it.
+    /// Returns `true` if the watch does not cover the object.
     pub(crate) fn is_unwatched(&self) -> bool {
         self.presence.is_unwatched()
     }
 
-    /// The live read has found it in this version, which was taken in already. `unwatched`: the watch does not show
-    /// it.
+    /// Applies the result of a live read, after `view` has been passed to
+    /// [`observe`](Self::observe). `unwatched` is the value of [`is_unwatched`](Self::is_unwatched)
+    /// before that call.
     pub(crate) fn found_alive(
         &mut self,
         view: Box<RequestView>,
@@ -140,20 +143,20 @@ impl Request {
     ) {
         if let Phase::Aborting(abort) = &mut self.phase {
             abort.unread = false;
-            // Raising the attempt has failed several times, and the pod is unchanged. One event says so.
+            // The attempt is unchanged after several patches. Report that once.
             if abort.sending.tries == REFUSALS_BEFORE_EVENT {
                 let message = abort.sending.message.as_deref().unwrap_or_default();
                 actions.push(Action::Tell(Notice::AbortRefused(message.to_owned())));
             }
         }
-        // When an object leaves the selection of a watch, the watch shows its old state with the new version. So if
-        // the versions are the same, the live read is right.
+        // When an object leaves a watch's selector, the event carries its old state with the new
+        // version. For equal versions, the live read is therefore authoritative.
         if view.version == self.view.version {
             self.view = view;
         }
         self.presence.on_found(unwatched);
         self.settle_refused_revoke(now);
-        // A doubtful patch is settled: if it had been applied, the version read would show it.
+        // The read resolves an in-doubt patch: had it been applied, this version would reflect it.
         let uid = self.view.uid.clone();
         if let Some(sending) = self.sending_mut()
             && sending.state == Sent::Doubtful
@@ -162,7 +165,7 @@ impl Request {
         }
     }
 
-    /// Sends a patch that is not part of the grant. Only one such patch is under way at a time.
+    /// Sends a patch that is not part of the grant. At most one such patch is in flight.
     pub(super) fn side_patch(
         &mut self,
         action: RequestAction,
@@ -180,7 +183,7 @@ impl Request {
         actions.push(Action::Patch(action));
     }
 
-    /// Restores the label by which the watch selects objects.
+    /// Restores the label that the watch selects, if it was removed.
     pub(super) fn relabel(&mut self, context: &Context, actions: &mut Actions) {
         if !self.view.managed {
             let labelled = !self.view.labels.is_empty();
@@ -188,7 +191,7 @@ impl Request {
         }
     }
 
-    /// A patch of it was answered.
+    /// Handles the response to a patch.
     pub(crate) fn patched(
         &mut self,
         patch: PatchKind,
@@ -204,7 +207,7 @@ impl Request {
                 self.note_revoke_answered(&outcome, context, actions);
                 self.side_patched(outcome, context, actions);
             }
-            // Only people read it: nothing depends on whether it arrives.
+            // The patch is informational, so its outcome does not matter.
             PatchKind::Explain => {
                 self.side_patch = false;
                 if let PatchOutcome::Applied(view) = outcome {
@@ -235,19 +238,20 @@ impl Request {
                 return;
             }
             PatchOutcome::Refused(message) => {
-                // Other requests of its namespace whose attempts have to be raised need not wait for the next try.
+                // Do not make other requests in this namespace wait for the retry before their
+                // attempts are raised.
                 actions.push(Action::FreeRecount);
                 Some(message)
             }
             PatchOutcome::Busy => {
-                // Nothing was done, so there is nothing to read.
+                // The patch was not applied, so no read is needed.
                 if let Some(sending) = self.sending_mut() {
                     sending.state = Sent::Due(context.now.tick.after(BACKOFF_MIN));
                 }
                 return;
             }
             PatchOutcome::Gone => None,
-            PatchOutcome::Unknown => Some("the API server did not answer in time".to_owned()),
+            PatchOutcome::Unknown => Some("the API server did not respond in time".to_owned()),
         };
         let Some(sending) = self.sending_mut() else {
             return;
@@ -260,7 +264,8 @@ impl Request {
         self.live_read.schedule(context.now.tick);
     }
 
-    /// Takes in the version from the answer to a patch. That does not change whether the watch shows the object.
+    /// Records the version from a patch response. This is no evidence that the watch covers the
+    /// object.
     fn take_answer(&mut self, view: Box<RequestView>) {
         if view.version > self.view.version {
             self.view = view;

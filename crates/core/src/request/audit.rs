@@ -1,4 +1,4 @@
-//! An independent look at one request: shares no code with the decisions.
+//! Invariant checks for one request. They deliberately share no code with the decision logic.
 
 use super::plan::Item;
 use super::{Phase, Request};
@@ -7,7 +7,8 @@ use crate::limit::Violation;
 use crate::queue::{Context, Place};
 
 impl Request {
-    /// Everything that is wrong with it, provided that it was looked at since the last event. Empty if all is right.
+    /// Returns all violated invariants. The request must have been reconciled since the last
+    /// command.
     pub(crate) fn audit(&self, context: &Context) -> Vec<Violation> {
         let mut found = Vec::new();
         let uid = self.uid();
@@ -31,7 +32,8 @@ impl Request {
         found
     }
 
-    /// A request whose gate is being opened has everything that it asked for, durably, for its current attempt.
+    /// Returns `true` if this plan entry is durable for the current attempt, as required before the
+    /// gate opens.
     fn is_backed(&self, key: &LimitKey, item: &Item, context: &Context) -> bool {
         let seen = context.limits.get(key).and_then(|limit| limit.object());
         match (item, seen) {
@@ -42,7 +44,7 @@ impl Request {
                 *confirmed && disabled && status.is_some_and(|it| it.open && !it.fenced)
             }
             (Item::Lease { amount, .. }, Some(seen)) => {
-                // An entry in `adopted` counts as well, because a recount may have moved all leases there.
+                // Include `adopted`, because a recount may have moved all leases there.
                 let status = seen.status.read().into_iter();
                 let leases = status.flat_map(|status| status.leases.iter().chain(&status.adopted));
                 let attempt = self.plan().map(|plan| plan.attempt);

@@ -1,11 +1,11 @@
-//! A claim while it waits and after it has ended: whether it may wait at all, how long its slots stay, and when its
-//! object is deleted (docs/internals/design.md 5.5).
+//! Admission, settling and deletion of claims (docs/internals/design.md 5.5).
 //!
-//! Claims are granted and aborted like pods (`grant.rs`, `abort.rs`). While a claim is held, `lease.rs` looks after
-//! it. Every duration is measured by the clock of this process, from when this process saw its beginning. A new
-//! leader measures again from the start, so it may act late, but never early.
+//! Claims are granted and aborted like pods (`grant.rs`, `abort.rs`), and `claim_expiry.rs` handles
+//! them while they are held. Every duration is measured on this process's clock, from when this
+//! process observed its start. A new leader restarts the measurement, so it may act late, but never
+//! early.
 //!
-//! Tested in `testing/claims.rs`, by stories in `tests/scenarios`, and by the simulation.
+//! Tested in `ledger/tests/claims.rs`, `tests/scenarios` and the simulation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,45 +22,48 @@ use crate::limit::Limit;
 use crate::messages::{Cause, WaitMessage};
 use crate::queue::{Context, Place, Shape};
 
-/// What this process has seen of a claim, by its own clock.
+/// In-memory state for a claim, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ClaimWatch {
-    /// It was not refused on arrival. From now on it may wait, even if its limits change.
+    /// Whether the claim passed the checks on arrival. From then on it may wait, even if its limits
+    /// change.
     admitted: bool,
-    /// Limits that a live read has shown, so that a refusal may rely on them.
+    /// Limits confirmed by a live read, so that a denial can rely on them.
     pub(super) confirmed: BTreeSet<LimitKey>,
-    /// A pass over the queues has tried to grant it.
+    /// Whether a scheduling pass has considered the claim.
     pub(super) tried: bool,
-    /// For how many simultaneous acquisitions it asks for slots, once that is decided.
+    /// The number of copies requested, once decided.
     pub(super) copies: Option<u32>,
-    /// It had waited for more than half its lease when it was first told of its grant.
+    /// Whether the claim had waited for more than half its lease duration when its grant was first
+    /// sent.
     waited_long: Option<bool>,
-    /// Its grant lapses soon, unless its holder sends a renewal after this one.
+    /// The grant lapses early unless the holder sends a renewal after this sequence number.
     pub(super) lapses: Option<u64>,
-    /// The last renewal, and when it was first seen.
+    /// The latest renewal's sequence number, and when it was first observed.
     pub(super) renewed: Option<(u64, Tick)>,
-    /// The renewal that the last revoke tests.
+    /// The renewal sequence number that the latest revocation tests.
     pub(super) revoke_tests: u64,
-    /// The last revoke was refused, and the claim was not read since.
+    /// Whether the latest revocation was rejected and the claim has not been read since.
     pub(super) revoke_refused: bool,
-    /// How often the API server has refused to revoke it though its holder had not renewed it meanwhile.
+    /// The number of rejected revocations that a concurrent renewal does not explain.
     pub(super) revokes_refused: u32,
     /// The number of requests ahead, as stated by the latest message written to its status.
     pub(super) ahead: Option<u32>,
-    /// When its end was first seen.
+    /// When the claim was first observed to be finished.
     ended_at: Option<Tick>,
-    /// Its deletion is under way.
+    /// Whether a deletion is in flight.
     deleting: bool,
-    /// Set when the pod in `spec.podRef` has ended, with or without proof. The claim ends with that pod.
+    /// Set once the pod in `spec.podRef` is presumed or confirmed to have terminated, which revokes
+    /// the claim.
     pub(super) pod_end: Option<End>,
     /// The schedule for polling that pod.
     pub(super) pod_read: LiveRead,
 }
 
 impl Request {
-    /// The terms that a grant of this shape would fix for a claim. Its lease is as long as the claim asks for, but no
-    /// longer than the shortest that its limits allow. The lock delay is the longest of its limits, but each limit
-    /// keeps its slots only for its own lock delay.
+    /// Returns the lease terms for granting `shape` to this claim. The lease has the requested
+    /// duration, capped by the shortest maximum among the limits. The lock delay is the longest
+    /// among the limits, although each limit applies only its own.
     pub(super) fn terms_for(&self, shape: &Shape, context: &Context) -> Option<Terms> {
         let claim = self.view.claim.as_ref()?;
         let specs = || {
@@ -80,8 +83,9 @@ impl Request {
         })
     }
 
-    /// Why a new claim is refused because a limit that it names is missing or too small. `Err`: a live read of this
-    /// limit has to confirm that first. `None`: the claim may wait, and is not refused later.
+    /// Returns the cause for denying a new claim, such as a missing or undersized limit. `Err`
+    /// names a limit that a live read must confirm first. `None` admits the claim, which is then
+    /// never denied by this check.
     pub(super) fn refusal_on_arrival(
         &mut self,
         context: &Context,
@@ -112,16 +116,18 @@ impl Request {
             Ask::Wants(wants) => wants,
         };
         let shape = self.place.shape().and_then(|id| context.queues.shape(id));
-        // This applies even to a claim that would wait for missing limits, because waiting would not help.
+        // This applies even if the claim would wait for missing limits, because waiting would not
+        // help.
         let without_decay = shape.and_then(|shape| context.without_decay(shape));
         if without_decay.is_some() || !wants.deny_missing {
             return without_decay;
         }
         let Some(shape) = shape else {
             return match &self.place {
-                // It names a family without a worker, or a worker whose name cannot be part of a key.
+                // The claim references a family without a worker, or a worker name that is invalid
+                // in a key.
                 Place::Unresolvable(cause @ Cause::WorkerUnknown(..)) => Some(cause.clone()),
-                // Labels of a new namespace may not have been seen yet.
+                // The labels of a new namespace may not have been observed yet.
                 Place::Unresolvable(cause @ Cause::Forbidden(key)) => {
                     let spec = context.limits.get(key).and_then(Limit::spec);
                     let own_only = spec.is_some_and(|spec| spec.admits == Admits::Same);
@@ -136,7 +142,7 @@ impl Request {
         };
         let cause = context.obstacle(shape, Some(self.uid()))?;
         let refuses = if let Cause::ExceedsLimit(key) = &cause {
-            // A limit that is scaled to 0 for a while is waited for.
+            // A limit may be scaled to 0 temporarily, so wait for it.
             context.limits.get(key).is_some_and(|it| it.capacity() > 0)
         } else {
             matches!(cause, Cause::NotFound(_) | Cause::ExceedsShare(_))
@@ -144,14 +150,15 @@ impl Request {
         refuses.then_some(cause)
     }
 
-    /// Notes that a pass over the queues could not grant it. Returns whether it is to be looked at because of that.
+    /// Records that a scheduling pass could not grant the claim. Returns `true` if it needs to be
+    /// reconciled.
     pub(crate) fn note_tried(&mut self) -> bool {
         let is_news = self.is_claim() && !self.claim.tried;
         self.claim.tried |= is_news;
         is_news
     }
 
-    /// Writes on the claim why it waits.
+    /// Records in the claim's status why it is waiting.
     pub(crate) fn explain(
         &mut self,
         reason: &'static str,
@@ -175,29 +182,32 @@ impl Request {
         self.claim.ahead
     }
 
-    /// Granted is being written on the claim. Remembers whether it had waited for long when that was first done.
+    /// Records, when the grant is first sent, whether the claim had waited for more than half its
+    /// lease duration.
     pub(super) fn note_open_gate_sent(&mut self, terms: Terms, context: &Context) {
         let long = context.now.tick.since(self.first_seen) > Span(terms.lease.0 / 2);
         self.claim.waited_long.get_or_insert(long);
     }
 
-    /// Our own grant was acknowledged. The holder of a claim that had waited for long has to show soon that it still
-    /// runs.
+    /// Handles the acknowledgement of our grant. After a long wait, the holder must renew promptly
+    /// to prove that it is still running.
     pub(super) fn note_open_gate_answered(&mut self, answered: &ClaimView) {
         if self.claim.waited_long == Some(true) && answered.phase == ClaimPhase::Granted {
             self.claim.lapses = Some(answered.seq);
         }
     }
 
-    /// A claim that takes for a rate: once it is Granted there is nothing to renew, to lose or to give back.
+    /// Returns `true` if the claim only consumes from rate limits. Once granted, it has nothing to
+    /// renew, lose or release.
     pub(super) fn is_rate_claim(&self) -> bool {
         let mentions = self.wants().map_or(&[][..], |wants| &wants.mentions);
         self.is_claim() && !mentions.is_empty() && mentions.iter().all(|it| it.amount.is_rate())
     }
 
-    /// How long a limit keeps the slots of a claim that has ended without a release by its holder. Until then the
-    /// holder may still use them, or what it has sent may be under way. `written` is the time in the claim's lease;
-    /// another controller may have written there how much was left at some moment.
+    /// Returns how long a limit retains the slots of a claim that finished without being released.
+    /// Until then, the holder may still be using them, or its operations may be in flight.
+    /// `written` is the linger time in the claim's lease, which another controller may have reduced
+    /// to the time then remaining.
     pub(super) fn claim_settle(
         &self,
         claim: &ClaimView,
@@ -217,13 +227,13 @@ impl Request {
         }
         .linger();
         match (written, claim.terms) {
-            // Nothing else is known of it.
+            // The lease is the only source of information.
             (Some(written), None) => written,
             (written, _) => written.unwrap_or_default().max(least),
         }
     }
 
-    /// The terms that were fixed when the claim was granted. If it shows none, the defaults.
+    /// Returns the lease terms fixed at grant time, or the defaults if the claim has none.
     pub(super) fn terms(&self) -> Terms {
         let fixed = self.view.claim.as_ref().and_then(|claim| claim.terms);
         fixed.unwrap_or(Terms {
@@ -232,9 +242,9 @@ impl Request {
         })
     }
 
-    /// Until when a vanished claim is remembered although no limit has a lease of it. A deleted limit may be created
-    /// again, and a limit that is Disabled or set aside may count again. Each of them has to count this claim while
-    /// its holder may still use its slots.
+    /// Returns until when a deleted claim must be remembered although it has no leases. A deleted
+    /// limit may be re-created, and a disabled or quarantined limit may resume counting. Each must
+    /// then count this claim for as long as its holder may be using the slots.
     pub(super) fn believed_until(&self, context: &Context) -> Option<Tick> {
         let claim = self.view.claim.as_ref()?;
         let granted = self.view.granted.as_ref()?;
@@ -254,7 +264,8 @@ impl Request {
         (left && at > context.now.tick).then_some(at)
     }
 
-    /// If a claim has ended or given up, and holds nothing: writes that on it, or deletes it after a while.
+    /// Cleans up a finished claim that holds nothing: marks it `Released` if necessary, and deletes
+    /// it after the retention time.
     pub(super) fn finish_claim(&mut self, context: &Context, actions: &mut Actions) {
         let (now, times) = (context.now.tick, context.claims);
         let (Some(claim), None) = (&self.view.claim, self.presence.gone()) else {
@@ -265,7 +276,7 @@ impl Request {
             return;
         }
         let kept = match claim.phase {
-            // There is nothing to give back. The claim stays for a while, so that its holder can read it.
+            // There is nothing to release. Retain the claim so that its holder can read it.
             ClaimPhase::Granted if !claim.release && self.is_rate_claim() => times.ended,
             ClaimPhase::Pending | ClaimPhase::Granted if !claim.release => return,
             ClaimPhase::Pending | ClaimPhase::Granted if times.released == Span(0) => Span(0),
@@ -296,7 +307,8 @@ impl Request {
         }
     }
 
-    /// Our own deletion of a claim was answered. It named the version that was known: that is its final state.
+    /// Handles the response to our deletion of a claim. The deletion was conditional on the known
+    /// version, so that version is final.
     pub(crate) fn claim_deleted(
         &mut self,
         outcome: &PatchOutcome,
@@ -315,7 +327,7 @@ impl Request {
         }
     }
 
-    /// Its deletion is under way, so it may be missing from the watch.
+    /// Returns `true` if our deletion is in flight, which explains absence from the watch.
     pub(super) fn is_being_deleted(&self) -> bool {
         self.claim.deleting
     }

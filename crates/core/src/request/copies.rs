@@ -1,17 +1,19 @@
-//! How many acquisitions may use a claim at the same time (docs/internals/design.md 5.8).
+//! Copies: the number of acquisitions that may use one claim concurrently (docs/internals/design.md
+//! 5.8).
 //!
-//! The program says how many acquisitions it could use. The claim asks for as many of them as have free slots when it
-//! comes. If requests before it take these slots, it waits for the slots of one acquisition only, so that it does not
-//! block other requests. Later its program may keep fewer: the leases shrink, and never grow.
+//! The client states how many copies it could use. The claim requests as many as fit into the free
+//! slots when it arrives. If requests ahead of it take those slots, it falls back to a single copy,
+//! so that it does not block others. The client may later reduce its copies; leases shrink
+//! accordingly, and never grow.
 //!
-//! Tested in `testing/copies.rs`, and by the simulation.
+//! Tested in `ledger/tests/copies.rs` and the simulation.
 
 use super::{Action, Actions, Request};
 use crate::data::{GrantedLease, Units};
 use crate::queue::{Context, Shape};
 
 impl Request {
-    /// For how many simultaneous acquisitions it asks for slots. This is decided once, when the claim comes.
+    /// Returns the number of copies to request. This is decided once, when the claim arrives.
     pub(super) fn copies_to_ask_for(&mut self, one: &Shape, context: &Context) -> u32 {
         let most = self.view.reuse().map_or(1, |reuse| reuse.copies);
         if most <= 1 {
@@ -34,19 +36,19 @@ impl Request {
             .get_or_insert_with(|| free().clamp(1, most))
     }
 
-    /// There is no room for all that it asks for, so from now on it asks for the slots of one acquisition only.
+    /// Falls back to a single copy, because the requested copies do not fit.
     pub(crate) fn ask_for_one(&mut self) {
         self.claim.copies = Some(1);
         self.forget_resolution();
     }
 
-    /// For how many simultaneous acquisitions it is granted.
+    /// Returns the number of copies being granted.
     pub(super) fn copies(&self) -> u32 {
         self.claim.copies.unwrap_or(1)
     }
 
-    /// Gives back what its program no longer keeps. The number of kept slots never grows, so an older version of the
-    /// claim can only show too many.
+    /// Shrinks the leases to the amounts that the client retains. Those amounts never grow, so a
+    /// stale version of the claim can only overestimate them.
     pub(super) fn shrink_leases(&self, context: &Context, actions: &mut Actions) {
         let granted = self.view.granted.as_ref();
         let Some(granted) = granted.filter(|_| self.view.reuse().is_some()) else {

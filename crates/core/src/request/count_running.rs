@@ -1,13 +1,14 @@
-//! Counts running holders: if a limit does not name one, a lease is written for it there (docs/internals/design.md
-//! 5.4).
+//! Adoption: writes a lease for a running holder that a limit does not count
+//! (docs/internals/design.md 5.4).
 //!
-//! A holder counts by the record of its grant. A pod that came past admission counts by its annotations. The recount
-//! of a new limit counts all running holders together. A holder that was missed since is counted when it is looked
-//! at. A counted holder takes its slots even if the limit has no room; `limit/write.rs` says how it is written.
+//! A holder is counted according to its grant record, or according to its annotations if it
+//! bypassed admission. The recount of a new limit adopts all running holders at once, and a holder
+//! that it missed is adopted when it is reconciled. An adopted holder takes its slots even if they
+//! exceed the capacity; see `limit/write.rs`.
 //!
-//! A limit counts only holders from namespaces that it serves. For other namespaces a record proves nothing, because
-//! their users may have written it themselves. While it is doubtful whether an uncounted holder still runs, its slots
-//! are kept for it.
+//! A limit adopts only holders from namespaces that it serves. In other namespaces a grant record
+//! proves nothing, because users may have forged it. Until a live read confirms that an uncounted
+//! holder is still running, its slots are reserved tentatively.
 
 use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
@@ -17,7 +18,8 @@ use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
 
 impl Request {
-    /// The lease by which it counts in this limit while it runs. `None`: it does not count there.
+    /// Returns the lease that this running holder should have on a limit, or `None` if it does not
+    /// count there.
     pub(crate) fn running_lease(&self, key: &LimitKey, context: &Context) -> Option<NewLease> {
         let limit = context.limits.existing(key)?;
         let settled = self.settles_at(limit);
@@ -44,7 +46,7 @@ impl Request {
         if let Some(lease) = leases.clone().find(|lease| lease.limit == *key) {
             return self.lease_of(limit, lease.amount, granted.attempt, lease.token);
         }
-        // The holder was never told a token of the limit to which it was moved.
+        // The holder never received a token from the limit that it was moved to.
         let moved = leases.find(|lease| self.moved_to(lease, context).as_ref() == Some(key))?;
         self.lease_of(limit, moved.amount, granted.attempt, Token(0))
     }
@@ -56,13 +58,13 @@ impl Request {
         attempt: Attempt,
         token: Token,
     ) -> Option<NewLease> {
-        // Nothing holds what was taken for a rate.
+        // Slots consumed for a rate are not held.
         if amount.is_rate() {
             return None;
         }
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
         let lease = Lease {
-            // Without our finalizer a pod may vanish while it runs.
+            // Without our finalizer, a pod may vanish while it is still running.
             linger: Linger::for_grant(terms, amount, limit)
                 .encode()
                 .filter(|_| self.is_claim() || self.view.finalizer),
@@ -75,9 +77,9 @@ impl Request {
         })
     }
 
-    /// The limit that would serve this lease if it were taken now, if that is another limit: the family has become a
-    /// plain limit, or a plain limit a family, or the family selects workers by another label. The holder counts
-    /// there as well until it ends.
+    /// Returns the limit that would serve this lease today, if it differs from the recorded one.
+    /// That happens when a family becomes a plain limit or vice versa, or when a family changes its
+    /// worker label. The holder counts in both limits until it terminates.
     fn moved_to(&self, lease: &GrantedLease, context: &Context) -> Option<LimitKey> {
         let asks_for = |key: &LimitKey| {
             let Ask::Wants(wants) = &self.view.ask else {
@@ -91,7 +93,7 @@ impl Request {
         let family = parent.unwrap_or_else(|| lease.limit.clone());
         let now = match &context.limits.get(&family)?.spec()?.family {
             None => family,
-            // A pod that names a worker's limit itself does not use the label.
+            // A pod that references a worker's limit directly does not use the label.
             Some(_) if !asks_for(&family) => return None,
             Some(spec) => {
                 let label = self.view.labels.get(&spec.label);
@@ -102,8 +104,9 @@ impl Request {
         (now != lease.limit).then_some(now)
     }
 
-    /// Counts this running holder in each of its limits that does not count it yet. A live read has to show first
-    /// that the holder still runs, because a cache that lags must not undo a release.
+    /// Adopts this running holder in each of its limits that does not count it yet. A live read
+    /// must first confirm that the holder is still running, so that a stale cache cannot undo a
+    /// release.
     pub(super) fn adopt_if_uncounted(&self, context: &Context, actions: &mut Actions) {
         if self.is_counted_as_recorded(context) {
             return;
@@ -138,8 +141,8 @@ impl Request {
         }
     }
 
-    /// Says which limits it holds, or held until it ended without proof. These limits count it if they are recounted.
-    /// Returns them.
+    /// Registers and returns the limits that the request holds, or held until its presumed
+    /// termination. A recount of those limits includes it.
     pub(super) fn name_held(&self, context: &Context, actions: &mut Actions) -> Vec<LimitKey> {
         if let Some(granted) = &self.view.granted {
             let leases = granted.leases.iter();
@@ -154,14 +157,14 @@ impl Request {
         }
     }
 
-    /// Gives up the slots that this limit keeps for it while it is doubtful whether it runs.
+    /// Cancels the tentative lease on this limit, if there is one.
     fn give_up_doubtful(&self, key: &LimitKey, limit: &Limit, actions: &mut Actions) {
         if limit.is_doubtful(self.uid()) {
             actions.push(Action::Cancel(key.clone()));
         }
     }
 
-    /// Gives up such slots in all limits that it names.
+    /// Cancels the tentative leases on all referenced limits.
     pub(super) fn give_up_all_doubtful(&self, context: &Context, actions: &mut Actions) {
         for key in &self.named {
             if let Some(limit) = context.limits.get(key) {
@@ -170,11 +173,12 @@ impl Request {
         }
     }
 
-    /// The limit names it with exactly the grant that it was told. A controller that has not seen the grant yet could
-    /// take a lease of another attempt for void, so such a lease is written anew.
+    /// Returns `true` if the limit has a lease that matches the holder's grant. A lease with
+    /// another attempt must be rewritten, because a controller that has not observed the grant
+    /// could treat it as invalid.
     pub(crate) fn is_counted(&self, limit: &Limit, attempt: Attempt, amount: Amount) -> bool {
         let lease = limit.lease(self.uid());
-        // What a program keeps of a claim that it reuses may be less than its lease (`copies.rs`).
+        // A pooled claim may retain less than its lease (`copies.rs`).
         let may_keep_less = self.view.reuse().is_some();
         let covers =
             |held: Amount| held == amount || may_keep_less && held.units() > amount.units();
@@ -186,7 +190,8 @@ impl Request {
         })
     }
 
-    /// Everything that its record names is durable, and it names no other limit. This is the normal case.
+    /// Returns `true` in the common case: every lease in the grant record is durable, and the
+    /// request references no other limit.
     fn is_counted_as_recorded(&self, context: &Context) -> bool {
         let Some(granted) = &self.view.granted else {
             return false;
@@ -202,8 +207,9 @@ impl Request {
         granted.leases.iter().all(is_durable) && self.named.iter().all(is_recorded)
     }
 
-    /// It counts in this limit only because it was moved there, and it still holds everything that it was granted. So
-    /// it can be counted immediately, before another request is granted, without undoing a release.
+    /// Returns `true` if the holder counts in this limit only because it was moved there, and still
+    /// has all leases of its grant. It can then be adopted immediately, before another request is
+    /// granted, without undoing a release.
     fn has_moved(&self, key: &LimitKey) -> bool {
         let Some(granted) = &self.view.granted else {
             return false;

@@ -1,27 +1,29 @@
-//! Decides when a pod has ended; no other file does (docs/internals/design.md 5.3). The kubelet writes a terminal
-//! phase only after the containers have stopped. Other components write it without checking the containers.
+//! Classifies a holder as live, presumed terminated or confirmed terminated. No other module makes
+//! this decision (docs/internals/design.md 5.3).
 //!
-//! Pure functions over what was seen; the truth table is tested below.
+//! The kubelet writes a terminal phase only after the containers have stopped. Other components
+//! write it without checking the containers.
 
 use crate::data::{ClaimPhase, ClaimView, Containers, End, PodPhase, RequestView};
 
-/// How a pod came to be gone.
+/// How the deletion of an object was detected.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Gone {
-    /// Its deletion was watched: what was last seen is its final state.
+    /// The deletion was observed, so the last known version is the final state.
     Watched,
-    /// It was missing from a list or a live read: it may have changed since it was last seen.
+    /// The object was missing from a list or a live read, and may have changed since it was last
+    /// observed.
     Missed,
 }
 
 impl RequestView {
-    /// Whether it has ended, by what this version of it shows.
+    /// Returns the termination state according to this version alone.
     pub fn end(&self) -> End {
         judge(self, None)
     }
 }
 
-/// Judges a pod by the last version seen of it, and whether the object is gone.
+/// Returns the termination state, given the last observed version and any evidence of deletion.
 pub(crate) fn judge(view: &RequestView, gone: Option<Gone>) -> End {
     if let Some(claim) = &view.claim {
         return judge_claim(claim, gone);
@@ -34,9 +36,10 @@ pub(crate) fn judge(view: &RequestView, gone: Option<Gone>) -> End {
     match (view.progress.phase, gone) {
         (PodPhase::Terminal, _) if never_bound || proven => End::Confirmed,
         (PodPhase::Terminal, _) => End::Presumed,
-        // The API server binds no pod that is being deleted, and a deletion is never undone, so this pod will not
-        // run. Our own finalizer may be all that keeps the object, so nothing may wait until the object is gone.
-        // While its gate is still closed, its attempt has to be raised first.
+        // The API server never binds a pod that is being deleted, and deletion is irreversible, so
+        // this pod will never run. Do not wait for the object to disappear, because our own
+        // finalizer may be what retains it. If the gate is still closed, the attempt must be raised
+        // first.
         (PodPhase::Live, None) if never_bound && view.deleting && view.is_gate_open() => {
             End::Confirmed
         }
@@ -47,28 +50,29 @@ pub(crate) fn judge(view: &RequestView, gone: Option<Gone>) -> End {
     }
 }
 
-/// Judges a whole Job. Kubernetes calls it complete or failed when all of its pods have ended. It counts as gone when none of
-/// its pods was found any more (`job.rs`).
+/// Classifies a whole Job. Kubernetes marks a Job complete or failed once all of its pods have
+/// terminated. A deleted Job counts as gone only once none of its pods remains (`job.rs`).
 fn judge_job(view: &RequestView, gone: Option<Gone>) -> End {
     match (view.progress.phase, gone) {
         (PodPhase::Terminal, _) => End::Confirmed,
         (PodPhase::Live, None) => End::Live,
-        // The Job was seen waiting until its deletion, so it never had a pod.
+        // The Job was observed waiting until its deletion, so it never had a pod.
         (PodPhase::Live, Some(Gone::Watched)) if !view.is_gate_open() => End::Confirmed,
         (PodPhase::Live, Some(_)) => End::Presumed,
     }
 }
 
-/// Judges a claim. A holder that has read Granted holds until it releases, its lease has run out by every clock, or its
-/// claim was durably revoked. The holder of a claim that vanished may go on using its slots for a while.
+/// Classifies a claim. A holder that has read `Granted` holds its slots until it releases them, its
+/// lease has expired on every clock, or the claim is durably revoked. The holder of a deleted claim
+/// may keep using its slots for a while.
 fn judge_claim(claim: &ClaimView, gone: Option<Gone>) -> End {
     match (claim.phase, gone) {
         (ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Released, _) => End::Confirmed,
         (ClaimPhase::Granted | ClaimPhase::Revoked, _) if claim.release => End::Confirmed,
         (ClaimPhase::Granted, None) => End::Live,
         (ClaimPhase::Granted, Some(_)) | (ClaimPhase::Revoked, _) => End::Presumed,
-        // A claim that was released while it waited uses no slots. A claim that was seen waiting until its deletion
-        // was never told of a grant.
+        // A claim that was released while waiting uses no slots. A claim that was observed waiting
+        // until its deletion was never granted.
         (ClaimPhase::Pending, Some(_)) if claim.release => End::Confirmed,
         (ClaimPhase::Pending, Some(Gone::Watched)) => End::Confirmed,
         (ClaimPhase::Pending, Some(Gone::Missed)) => End::Presumed,
@@ -163,7 +167,7 @@ mod tests {
             view
         };
         assert_eq!(judge(&deleted(false, true), None), End::Confirmed);
-        // The patch that opens the gate may still be under way, so the attempt has to be raised first.
+        // The patch that opens the gate may be in flight, so the attempt must be raised first.
         assert_eq!(judge(&deleted(false, false), None), End::Live);
         assert_eq!(judge(&deleted(true, true), None), End::Live);
         let missed = Some(Gone::Missed);

@@ -1,8 +1,9 @@
-//! What must be true before a gate opens: the life of one grant (docs/internals/design.md 5.1).
+//! The grant protocol: write all leases, then open the gate (docs/internals/design.md 5.1).
 //!
-//! Every lease is recorded before the gate opens. The patch that opens the gate is sent only when every part of the
-//! plan is durable, and it tests everything from which the plan was decided. If the plan takes no lease from a limit,
-//! because that limit is absent or Disabled, a live read that began after the plan was made has to confirm that.
+//! The patch that opens the gate is sent only when every entry of the plan is durable, and it tests
+//! every input that the plan was based on. If the plan takes no lease from a limit because the
+//! limit is absent or `Disabled`, a live read that started after the plan was made must confirm
+//! that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::limit::{Limit, NewLease, Shown};
 use crate::queue::{Context, Place, ShapeId};
 
 impl Request {
-    /// Begins a grant: queues a lease on every limit of the shape. The caller has found room.
+    /// Starts a grant by queueing a lease on every limit of the shape. The caller has checked the
+    /// capacity.
     pub(crate) fn acquire(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
         let (Some(shape), Some(attempt)) = (context.queues.shape(id), self.view.attempt) else {
             return;
@@ -47,7 +49,8 @@ impl Request {
                 Some(limit) => {
                     let durable = self.durable(limit, attempt);
                     if durable.is_some() || limit.may_write(self.uid()) {
-                        // This lease was counted already, so other requests have more room than the pass assumes.
+                        // This lease was already counted, so more capacity is free than the pass
+                        // assumes.
                         actions.push(Action::Look(key.clone()));
                     } else {
                         let lease = Lease {
@@ -65,7 +68,8 @@ impl Request {
             };
             items.insert(key.clone(), item);
         }
-        // If all leases are queued, the request is looked at again when they are durable or dropped.
+        // If all leases are queued, the request is reconciled again when they become durable or are
+        // dropped.
         let is_queued = |item: &Item| matches!(item, Item::Lease { durable: None, .. });
         let waits = !items.is_empty() && items.values().all(is_queued);
         self.phase = Phase::Acquiring(Plan {
@@ -82,14 +86,14 @@ impl Request {
         }
     }
 
-    /// Its durable lease of this attempt: the uid of the limit, and the token.
+    /// Returns the limit's UID and the token, if the request has a durable lease for `attempt`.
     fn durable(&self, limit: &Limit, attempt: Attempt) -> Option<(Uid, Token)> {
         let lease = limit.lease(self.uid());
         let lease = lease.filter(|lease| lease.attempt == attempt)?;
         Some((limit.object()?.uid.clone(), lease.token))
     }
 
-    /// A lease for it, before it has a token.
+    /// Creates a lease for this request, without a token.
     pub(super) fn new_lease(&self, amount: Amount, attempt: Attempt) -> Lease {
         Lease {
             uid: self.uid().clone(),
@@ -107,8 +111,8 @@ impl Request {
         }
     }
 
-    /// Whether a grant that an earlier leader began can be finished: its leases are part of what the request asks
-    /// for, and there is room for the rest.
+    /// Returns `true` if a grant started by an earlier leader can be completed: its leases match
+    /// the request, and the remaining limits have capacity.
     pub(super) fn fits(&self, id: ShapeId, context: &Context) -> bool {
         let Some(shape) = context.queues.shape(id) else {
             return false;
@@ -118,8 +122,8 @@ impl Request {
             let limit = context.limits.get(key);
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
             limit.zip(lease).is_some_and(|(limit, lease)| {
-                // A Job that was started by hand and then suspended waits like a new one, because it was never told
-                // of its slots.
+                // A Job that was started manually and then suspended was never granted its slots,
+                // so it waits like a new one.
                 let was_told = !self.is_job() || lease.token != Token(0);
                 was_told
                     && Some(lease.attempt) == self.view.attempt
@@ -142,22 +146,22 @@ impl Request {
             && shape.demand.iter().all(has_room)
     }
 
-    /// Finishes a grant that an earlier leader began.
+    /// Resumes a grant that an earlier leader started.
     pub(super) fn resume(&mut self, id: ShapeId, context: &Context, actions: &mut Actions) {
         self.acquire(id, context, actions);
-        // The request may have reserved slots that other requests wait for.
+        // The request may have reserved slots that other requests are waiting for.
         let shape = context.queues.shape(id);
         let keys = shape.into_iter().flat_map(|shape| shape.demand.keys());
         actions.extend(keys.cloned().map(Action::Look));
     }
 
-    /// Continues the grant that is under way, if everything from which it was decided is still true. Else stops it.
+    /// Advances the grant in progress if its inputs still hold, and stops it otherwise.
     pub(super) fn go_on_granting(&mut self, context: &Context, actions: &mut Actions) {
         self.note_durable(context, actions);
         let Some(plan) = self.plan() else { return };
         if self.view.attempt != Some(plan.attempt) {
-            // Another writer has raised the attempt (another controller, or the admission policy after an edit), so
-            // the plan is void.
+            // Another writer raised the attempt (another controller, or the admission policy after
+            // an edit), which invalidates the plan.
             self.cancel_queued(actions);
             self.phase = Phase::Waiting;
             actions.push(Action::Again);
@@ -182,8 +186,8 @@ impl Request {
         }
     }
 
-    /// Notes which leases of the plan are durable, by what the acknowledged statuses show. Asks for live reads that
-    /// are missing.
+    /// Marks the plan's leases that appear in an acknowledged status as durable, and requests any
+    /// outstanding live reads.
     fn note_durable(&mut self, context: &Context, actions: &mut Actions) {
         let uid = self.view.uid.clone();
         let Some(plan) = self.plan_mut() else { return };
@@ -214,7 +218,7 @@ impl Request {
         }
     }
 
-    /// A live read has shown this about a limit from which the request takes no lease.
+    /// Records the state of a limit that a live read has confirmed for this request.
     pub(crate) fn limit_confirmed(&mut self, key: &LimitKey, shown: Shown) {
         if let Phase::Aborting(abort) = &mut self.phase {
             abort.unconfirmed.remove(key);
@@ -230,7 +234,8 @@ impl Request {
         }
     }
 
-    /// The plan holds: the gate is opened when all of it is durable.
+    /// Opens the gate once the whole plan is durable, and retries until the patch succeeds or times
+    /// out.
     fn advance(&mut self, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         if let Phase::Acquiring(plan) = &self.phase {
@@ -266,15 +271,15 @@ impl Request {
         }
     }
 
-    /// Opens the gate, or tells a claim that it holds.
+    /// Sends the patch that opens the gate or grants the claim.
     fn open_gate(&mut self, context: &Context, actions: &mut Actions) {
         let Phase::OpeningGate(plan, _) = &self.phase else {
             return;
         };
         let mut leases = Vec::with_capacity(plan.items.len());
         let (mut needs_proof, mut vanishes_unproven) = (false, false);
-        // A limit that grants without a lease now may count later. A claim with such a limit is for one acquisition
-        // only.
+        // A limit that grants without a lease now may start counting later, so a claim with such a
+        // limit is single-use.
         let keys = plan.items.keys();
         let held = keys.map(|key| context.limits.get(key)?.lease(self.uid()));
         let uses = |lease: Option<&Lease>| lease.map_or(1, |lease| lease.uses);
@@ -291,14 +296,15 @@ impl Request {
                     },
                     _,
                 ) => (*amount, limit_uid.clone(), *token),
-                // Let through uncounted: the record names the limit, so that the pod counts once the
-                // limit is no longer Disabled.
+                // The pod is not counted now. Record the limit anyway, so that the pod is adopted
+                // once the limit is no longer `Disabled`.
                 (Item::Open { amount, .. }, Some(seen)) => (*amount, seen.uid.clone(), Token(0)),
                 (Item::Lease { .. } | Item::Open { .. } | Item::Absent { .. }, _) => continue,
             };
             let is_rate = amount.is_rate();
             if is_rate && plan.terms.is_none() {
-                // A pod does not hold what it took for a rate, and its record lists only what it holds.
+                // A pod's record lists only what it holds, which excludes slots consumed for a
+                // rate.
                 continue;
             }
             leases.push(GrantedLease {
@@ -342,14 +348,15 @@ impl Request {
         actions.push(Action::Patch(action));
     }
 
-    /// Takes back what was queued for its plan.
+    /// Cancels the leases queued for the current plan.
     pub(crate) fn cancel_queued(&self, actions: &mut Actions) {
         let plan = self.plan().into_iter();
         let keys = plan.flat_map(|plan| plan.items.keys());
         actions.extend(keys.cloned().map(Action::Cancel));
     }
 
-    /// Its place in the queues while its plan is carried out, or why it is in none.
+    /// Returns the queue state for a request that is not queued: granting if it has a plan, and
+    /// ineligible otherwise.
     pub(crate) fn place_for(&self, id: ShapeId) -> Place {
         match self.plan() {
             Some(_) => Place::Granting(id),

@@ -1,15 +1,15 @@
-//! When the slots of a dead holder are free, and what is left to do then.
+//! Frees the slots of terminated holders, and cleans up afterwards.
 //!
-//! The end of a holder is confirmed before its slots are free: its lease leaves a status only on stable evidence
-//! (docs/internals/design.md 5.2, 5.3). If the end is proven, the slots are free immediately. If it is only presumed,
-//! they are free after the limit's settling time. A limit may ask for proof instead: the node is out of service, or
-//! an operator releases the slots. A watch's DELETED event alone decides nothing here: a live read has to show that
-//! the pod is gone.
+//! A lease is removed only on stable evidence (docs/internals/design.md 5.2, 5.3). Confirmed
+//! termination frees the slots immediately, and presumed termination frees them after the limit's
+//! settling time. A limit may require proof instead: the node is out of service, or an operator
+//! releases the slots. A DELETED watch event is never sufficient; a live read must confirm that the
+//! pod is gone.
 //!
-//! The same applies to holders of which only the lease is known, because their pods or claims ended while no
-//! controller ran. The status says from time to time how much of the settling time is left (`lingerSeconds`). So the
-//! next controller continues from there, and slots become free even if no controller runs for the whole settling
-//! time.
+//! The same rules apply to unresolved holders, whose pods or claims disappeared while no controller
+//! was running. The remaining settling time is periodically written to the status
+//! (`lingerSeconds`). The next controller resumes from there, so the slots are freed even if no
+//! controller runs for the whole settling time.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ use crate::limit::Limit;
 use crate::messages::Notice;
 use crate::queue::{Context, Place};
 
-/// When the slots of a lease are free.
+/// When a lease may be released.
 enum Free {
     Now(Ground),
     At(Tick),
-    /// Time does not free them, only proof or an operator.
+    /// Only after proof of termination, or by an operator.
     OnProof,
 }
 
 impl Request {
-    /// When the slots that it has of this limit are free, now that it has ended.
+    /// Returns when this terminated holder's lease on `limit` may be released.
     fn when_free(&self, end: End, limit: &Limit, lease: &Lease, now: Tick) -> Free {
         let is_rate = lease.amount.is_rate();
         match end {
@@ -47,26 +47,26 @@ impl Request {
             End::Presumed => match self.settles_at(limit) {
                 None => Free::OnProof,
                 Some(at) if at > now => Free::At(at),
-                // The kubelet refused the pod, or no pod of the Job was found any more.
+                // The kubelet rejected the pod, or no pod of the Job remains.
                 Some(_) if self.was_refused() || self.is_job() => Free::Now(Ground::Confirmed),
                 Some(_) => Free::Now(Ground::Presumed),
             },
         }
     }
 
-    /// Whether the pod was already gone when this process looked, and our finalizer had kept it until its end was
-    /// confirmed.
+    /// Returns `true` if the pod was deleted unobserved, and its lease records that our finalizer
+    /// retained it until its termination was confirmed.
     fn vanished_ended(&self, lease: &Lease) -> bool {
         !self.is_claim()
             && Linger::of(lease) == Linger::VanishesTerminated
             && self.presence.gone() == Some(Gone::Missed)
     }
 
-    /// When its presumed end has lasted for the settling time of this limit. `None`: time frees nothing there, only
-    /// proof.
+    /// Returns when the settling time of `limit` elapses for this holder, or `None` if only proof
+    /// can free the slots.
     pub(super) fn settles_at(&self, limit: &Limit) -> Option<Tick> {
-        // The time that was left when this process first looked counts, because the value in the status keeps
-        // falling.
+        // Use the deadline computed on first observation, because the value in the status keeps
+        // decreasing.
         if self.is_unresolved()
             && let Some(at) = limit.settles_at(self.uid())
         {
@@ -74,7 +74,7 @@ impl Request {
         }
         let lease = limit.lease(self.uid());
         let written = lease.and_then(|lease| lease.linger);
-        // The time in its lease counts only if nothing else is known of the holder.
+        // The time in the lease applies only if nothing else is known about the holder.
         let left = written.filter(|_| self.is_unresolved());
         let policy = limit.spec().map(|spec| spec.release);
         let settle = match (&self.view.claim, policy) {
@@ -91,7 +91,7 @@ impl Request {
         Some(self.presumed_since?.after(settle))
     }
 
-    /// The kubelet refused the pod, most likely before any container ran.
+    /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
     fn was_refused(&self) -> bool {
         self.view.progress.containers == Containers::Refused
     }
@@ -100,7 +100,7 @@ impl Request {
         self.was_refused().then_some(REFUSED_SETTLE)
     }
 
-    /// Whether a lease that is removed was used: its holder was told of it, or may have been.
+    /// Returns `true` if the holder was, or may have been, granted this lease.
     fn has_used(&self, lease: &Lease) -> bool {
         if self.is_unresolved() {
             return true;
@@ -113,7 +113,7 @@ impl Request {
         !is_void && !never_told
     }
 
-    /// Its durable leases, with their limits.
+    /// Iterates over the request's durable leases and their limits.
     pub(super) fn leases<'a>(
         &'a self,
         context: &'a Context,
@@ -129,7 +129,7 @@ impl Request {
         Action::GiveBack(key.clone(), Release { ground, used })
     }
 
-    /// The request is gone or has ended: its grant is cancelled, and its slots are freed.
+    /// Handles a request that is gone or has terminated: cancels its grant and frees its slots.
     pub(super) fn end(&mut self, end: End, context: &Context, actions: &mut Actions) {
         self.cancel_queued(actions);
         self.stop_waiting(actions);
@@ -137,7 +137,8 @@ impl Request {
         self.free_slots(end, context, actions);
     }
 
-    /// The gate is open, so the pod holds its slots, even if another controller or a person opened it.
+    /// Handles a request whose gate is open. It holds its slots even if another controller or a
+    /// user opened the gate.
     pub(super) fn hold(&mut self, end: End, context: &Context, actions: &mut Actions) {
         let is_told_now = matches!(self.phase, Phase::OpeningGate(..));
         if let Some(plan) = self.plan() {
@@ -166,12 +167,13 @@ impl Request {
             self.free_slots(end, context, actions);
             return;
         }
-        // Nothing holds what was taken for a rate. The request was told of it, so it counts as used.
+        // Slots consumed for a rate are not held. The request was granted them, so they count as
+        // used.
         let leases = self.leases(context);
         let rates = leases.filter(|(_, _, lease)| lease.amount.is_rate());
         actions.extend(rates.map(|(key, _, lease)| self.give_back(key, lease, Ground::Rate)));
         if self.is_claim() {
-            // Even if an operator frees its slots, the holder of a claim is told first.
+            // A claim is revoked before its slots are freed, even if an operator releases them.
             self.check_lease(context, actions);
             self.shrink_leases(context, actions);
         } else {
@@ -180,7 +182,7 @@ impl Request {
         self.adopt_if_uncounted(context, actions);
     }
 
-    /// It leaves its queue.
+    /// Removes the request from its queue.
     pub(super) fn stop_waiting(&mut self, actions: &mut Actions) {
         if matches!(self.phase, Phase::Held) {
             return;
@@ -192,7 +194,7 @@ impl Request {
         self.resolved_from = None;
     }
 
-    /// Frees what an ended request has, as far as each limit's policy allows now.
+    /// Frees a terminated holder's slots, as far as each limit's release policy currently allows.
     fn free_slots(&mut self, end: End, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         self.give_up_all_doubtful(context, actions);
@@ -226,24 +228,24 @@ impl Request {
         self.finish(context, actions);
     }
 
-    /// Frees the slots that an operator has released, whatever the pod's state is, and even if no pod is known.
+    /// Frees the slots that an operator has released, regardless of the pod's state and even if the
+    /// request is unresolved.
     pub(super) fn free_if_released(&self, context: &Context, actions: &mut Actions) {
         let leases = self.leases(context);
         let released = leases.filter(|(_, limit, _)| limit.is_released(self.uid()));
         actions.extend(released.map(|(key, _, lease)| self.give_back(key, lease, Ground::Forced)));
     }
 
-    /// Only its lease is known: a live read says whether its pod or claim is gone.
+    /// Reads an unresolved holder live, to find out whether its pod or claim still exists.
     pub(super) fn look_for_holder(&self, context: &Context, actions: &mut Actions) {
-        // The holder of a claim is told before its slots are freed. The live read shows whether the claim still
-        // exists, so that this can be written on it.
+        // A claim is revoked before its slots are freed, so first find out whether it still exists.
         if !self.is_claim() {
             self.free_if_released(context, actions);
         }
         self.want_read(context, actions);
     }
 
-    /// If it holds nothing any more, removes our finalizer and forgets the request.
+    /// Removes our finalizer and forgets the request, once it holds nothing.
     fn finish(&mut self, context: &Context, actions: &mut Actions) {
         if !self.held.is_empty() || self.may_get_lease(context) {
             return;
@@ -257,7 +259,7 @@ impl Request {
             return;
         }
         if !self.presence.is_gone() {
-            // All its slots were freed, on proof or by an operator, so no more proof is needed.
+            // All slots were freed, on proof or by an operator, so no further proof is needed.
             let end = judge(&self.view, None);
             if self.view.finalizer {
                 let wanted = end == End::Presumed && self.may_ask_for_proof(context);
@@ -278,15 +280,16 @@ impl Request {
         actions.push(Action::Forget);
     }
 
-    /// Whether a status write under way may still create a lease for it.
+    /// Returns `true` if an in-flight status write may still create a lease for this request.
     pub(super) fn may_get_lease(&self, context: &Context) -> bool {
         let keys = self.named.iter().chain(&self.held);
         let mut limits = keys.filter_map(|key| context.limits.get(key));
         limits.any(|limit| limit.may_write(self.uid()))
     }
 
-    /// Whether a limit in its record may still have to count this holder: the limit is new and is being recounted, or
-    /// it was deleted and may be created again. A pod that is being deleted does not wait for a deleted limit.
+    /// Returns `true` if a limit in the grant record may still need to count this holder, because
+    /// it is being recounted, or was deleted and may be re-created. A pod that is being deleted
+    /// does not wait for a deleted limit.
     fn may_ask_for_proof(&self, context: &Context) -> bool {
         let granted = self.view.granted.iter();
         let leases = granted.flat_map(|it| it.leases.iter());
@@ -299,9 +302,10 @@ impl Request {
         })
     }
 
-    /// Whether the known version of a limit may be older than the lease that the record names. If so, a missing lease
-    /// proves nothing, and the finalizer, which preserves the proof of the end, stays until the limit was read. A
-    /// status is new enough if its `last_token` has reached the token of the lease.
+    /// Returns `true` if the cached version of a limit may predate the lease in the grant record. A
+    /// missing lease then proves nothing, so the finalizer, which preserves the proof of
+    /// termination, stays until the limit has been read. A status is recent enough once its
+    /// `last_token` has reached the lease's token.
     fn lags_behind_record(&self, context: &Context, actions: &mut Actions) -> bool {
         let mut lags = false;
         let granted = self.view.granted.iter();
@@ -322,8 +326,8 @@ impl Request {
         lags
     }
 
-    /// Its gate was opened just now: counts the grant, and reports it in an event if an earlier event said that it
-    /// waits.
+    /// Counts a grant whose gate just opened. Emits an event if an earlier event reported that the
+    /// request was waiting.
     fn note_grant(&self, context: &Context, actions: &mut Actions) {
         let waited = context.now.server.since(self.view.arrival);
         actions.push(Action::Granted(waited));
@@ -334,7 +338,7 @@ impl Request {
         }
     }
 
-    /// An edit after the grant changes nothing; an event says so.
+    /// Emits an event if the request is edited after its grant, because the edit has no effect.
     fn note_late_edit(&mut self, actions: &mut Actions) {
         let text = match self.view.text.attempt {
             None => Arc::clone(&self.view.text),
@@ -349,7 +353,8 @@ impl Request {
         }
     }
 
-    /// Notes that it holds nothing any more. Returns for how long this process has seen it holding.
+    /// Records that the request no longer holds anything. Returns the hold time that this process
+    /// observed.
     pub(crate) fn stop_holding(&mut self, now: Tick) -> Option<Span> {
         self.held_since.take().map(|since| now.since(since))
     }

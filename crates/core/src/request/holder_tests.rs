@@ -1,4 +1,5 @@
-//! The finalizer preserves the proof of a pod's end. It stays until every limit has freed the pod's slots.
+//! Tests that the finalizer, which preserves the proof of termination, stays until every limit has
+//! freed the pod's slots.
 
 use std::collections::VecDeque;
 
@@ -7,7 +8,7 @@ use crate::testing::server::limit;
 use crate::testing::{limit_spec, pod};
 use crate::*;
 
-/// A limit that asks for proof of the end. Its status has these leases and this last token.
+/// Returns a limit that requires proof of termination, with the given status.
 fn licence(version: u128, last_token: u64, leases: Vec<Lease>) -> LimitObject {
     let spec = LimitSpec {
         release: ReleasePolicy::Confirmed,
@@ -31,7 +32,7 @@ fn licence(version: u128, last_token: u64, leases: Vec<Lease>) -> LimitObject {
     }
 }
 
-/// The lease of pod `a`, with this time that it stays when its holder vanishes.
+/// Returns the lease of pod `a`.
 fn lease(linger: Option<Span>) -> Lease {
     Lease {
         uid: "uid-a".into(),
@@ -49,7 +50,7 @@ fn lease(linger: Option<Span>) -> Lease {
     }
 }
 
-/// A pod whose gate was opened with token 7, and that has ended with proof.
+/// Returns a pod that was granted token 7 and whose termination is confirmed.
 fn ended() -> RequestView {
     let mut view = pod("a", "licence=1");
     view.gates.ours = None;
@@ -74,7 +75,7 @@ fn ended() -> RequestView {
     view
 }
 
-/// The effects of a controller that knows this version of the limit, and knows that the pod has ended.
+/// Returns the effects of a controller that has observed this limit and the terminated pod.
 fn effects(limit: LimitObject) -> Vec<Effect> {
     let mut ledger = follower();
     let now = Now {
@@ -105,7 +106,7 @@ fn a_finalizer_stays_while_the_limit_may_hold_a_lease_that_was_not_seen_yet() {
         behind.iter().any(|it| matches!(it, Effect::ReadLimit(_))),
         "{behind:?}"
     );
-    // It has seen the lease come and go.
+    // These versions are newer than the removal of the lease.
     assert!(strips(&effects(licence(5, 7, Vec::new()))));
     assert!(strips(&effects(licence(6, 9, Vec::new()))));
 }
@@ -120,7 +121,7 @@ fn a_finalizer_stays_while_the_lease_is_there() {
     );
 }
 
-/// Applies a status write, and returns the server's answer.
+/// Applies a status write and returns the server's response.
 fn written(limit: &mut LimitObject, write: StatusWrite) -> Command {
     limit.version.0 += 1;
     limit.status = Parsed::Read(write.status);
@@ -136,8 +137,8 @@ fn holders(limit: &LimitObject) -> Vec<String> {
     status.entries().map(|it| it.uid.to_string()).collect()
 }
 
-/// The holders that are left after a controller has started with this lease in the status, while the lease's pod is
-/// gone.
+/// Starts a controller with this lease in the status and its pod gone. Returns the holders that
+/// remain.
 fn holders_after_a_start(lease: Lease) -> Vec<String> {
     let mut ledger = follower();
     let mut limit = licence(4, 7, vec![lease]);
@@ -175,7 +176,7 @@ fn a_lease_can_say_that_its_vanished_pod_had_ended() {
 #[test]
 fn slots_kept_for_a_pod_that_may_run_are_free_once_it_asks_for_others() {
     let mut ledger = follower();
-    // Its gate was opened by hand: nothing but its annotations says what it holds.
+    // The gate was opened manually, so only the annotations specify what the pod holds.
     let runs = |version, asks: &str| {
         let mut view = pod("a", asks);
         view.version = Version(version);
@@ -196,7 +197,7 @@ fn slots_kept_for_a_pod_that_may_run_are_free_once_it_asks_for_others() {
             server: Micros(1_000_000),
         };
         ledger.handle(now, command);
-        // Only writes are answered: whether the pod still runs stays unknown.
+        // Respond only to writes, so it remains unknown whether the pod is still running.
         while let Some(effect) = ledger.poll_effect() {
             if let Effect::WriteStatus(write) = effect {
                 commands.push_back(written(&mut limit, *write));

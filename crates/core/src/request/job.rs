@@ -1,10 +1,11 @@
-//! How a whole Job differs from a pod (docs/internals/design.md 5.11).
+//! Handling specific to whole Jobs (docs/internals/design.md 5.11).
 //!
-//! A Job waits, is granted and is aborted like a pod. Its end is different: `kubectl delete job` answers while the
-//! pods are still being stopped, so the slots of a deleted Job stay taken until a list shows that none of its pods
-//! runs. The gate of a Job is `spec.suspend`, which people may set as well.
+//! A Job waits, is granted and is aborted like a pod, but terminates differently.
+//! `kubectl delete job` returns while the pods are still stopping, so a deleted Job retains its
+//! slots until a list finds no running pod. A Job's gate is `spec.suspend`, which users can also
+//! set.
 //!
-//! Tested by stories in `tests/scenarios`, and on a real control plane (`tests/it/scenarios/jobs.rs`).
+//! Tested in `tests/scenarios`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
 
 use super::end::Gone;
 use super::live_read::LiveRead;
@@ -16,18 +17,18 @@ use crate::data::{
 use crate::messages::{Cause, Notice};
 use crate::queue::Context;
 
-/// What this process has seen of a Job, by its own clock.
+/// In-memory state for a Job, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct JobWatch {
     /// The schedule for listing the pods of a deleted Job.
     pod_list: LiveRead,
-    /// An event has said that it is suspended although it has its slots.
+    /// Whether an event has reported that the Job is suspended while holding slots.
     suspension_told: bool,
-    /// Since when it has its slots and no pod.
+    /// When the Job was first observed holding slots without a pod.
     podless_since: Option<Tick>,
-    /// An event has said that it has no pod.
+    /// Whether an event has reported that the Job has no pod.
     lack_told: bool,
-    /// An event has said that the API server does not let us fail it.
+    /// Whether an event has reported that the API server rejected the patch to fail the Job.
     refusal_told: bool,
 }
 
@@ -39,7 +40,8 @@ pub(super) fn may_leave_pods(view: &RequestView, evidence: Gone) -> bool {
 }
 
 impl Request {
-    /// It holds what it has until none of its pods runs, and gets nothing more.
+    /// Handles a deleted Job, which retains its slots until none of its pods is running and is
+    /// granted nothing more.
     pub(super) fn wait_for_pods(&mut self, context: &Context, actions: &mut Actions) {
         self.cancel_queued(actions);
         self.stop_waiting(actions);
@@ -51,7 +53,7 @@ impl Request {
         self.want_pods(context, actions);
     }
 
-    /// Asks for a list of its pods, not before its pause is over.
+    /// Requests a list of the Job's pods as soon as the schedule allows.
     pub(super) fn want_pods(&mut self, context: &Context, actions: &mut Actions) {
         if self.job.pod_list.poll_ready(context.now.tick, actions) {
             self.job.pod_list.start();
@@ -62,7 +64,8 @@ impl Request {
         }
     }
 
-    /// Takes in the answer to a list of its pods: whether one of them may still run. `None`: there was no answer.
+    /// Handles a list of the Job's pods. `running` is whether any may still be running, or `None`
+    /// if the list failed.
     pub(crate) fn job_pods_read(&mut self, running: Option<bool>, now: Tick) {
         let Some(running) = running else {
             self.job.pod_list.fail(&self.view.uid, now);
@@ -74,8 +77,8 @@ impl Request {
         self.presence.on_pods_listed(running);
     }
 
-    /// The first limit that wants proof for each pod, which a whole Job cannot give: its conditions also count pods on lost
-    /// nodes as ended.
+    /// Returns a cause if one of the Job's limits requires proof of termination. A whole Job cannot
+    /// provide that, because its conditions also count pods on lost nodes as terminated.
     pub(super) fn lacks_proof(&self, context: &Context) -> Option<Cause> {
         let id = self.place.shape().filter(|_| self.is_job())?;
         let mut demand = context.queues.shape(id)?.demand.iter();
@@ -88,7 +91,8 @@ impl Request {
         Some(Cause::PodsOnly(key.clone()))
     }
 
-    /// It has its slots, and its Job is suspended: by its user, or by another controller. An event says that it keeps them.
+    /// Emits an event if a user or another controller suspends the Job while it holds slots,
+    /// because it retains them.
     pub(super) fn note_suspension(&mut self, actions: &mut Actions) {
         let suspended = self.view.job.is_some_and(|job| job.suspended);
         if suspended && !self.job.suspension_told {
@@ -97,7 +101,8 @@ impl Request {
         self.job.suspension_told = suspended;
     }
 
-    /// It has its slots, and Kubernetes creates no pod for it. Only the Job controller knows why, so one event says where to look.
+    /// Emits one event if the Job holds slots but Kubernetes creates no pod. Only the Job
+    /// controller knows the cause, so the event points the user there.
     pub(super) fn note_lack_of_pods(&mut self, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         if !self.view.job.is_some_and(|job| job.lacks_pods) {
@@ -114,8 +119,9 @@ impl Request {
         }
     }
 
-    /// The patch that fails the request was answered. A failed pod shows the reason itself; for a Job, an event does.
-    /// If the patch is refused, the Job stays suspended, and one event says so.
+    /// Handles the response to the patch that fails the request. A failed pod displays the reason
+    /// itself, but a Job needs an event. If the patch is rejected, the Job stays suspended, which
+    /// is reported once.
     pub(super) fn note_fail_answered(
         &mut self,
         outcome: &PatchOutcome,
@@ -141,7 +147,7 @@ impl Request {
         }
     }
 
-    /// It was given up, and the Job controller is about to fail it.
+    /// Returns `true` if the Job has stopped waiting and the Job controller is about to fail it.
     pub(crate) fn is_failing(&self) -> bool {
         self.view.job.is_some_and(|job| job.failing)
     }

@@ -1,8 +1,8 @@
-//! Whether a newer request has taken the place of a waiting one (`sluice.dev/only-latest`).
+//! Detects waiting requests that a newer request has superseded (`sluice.dev/only-latest`).
 //!
-//! The older request then ends like one whose timeout has passed: its attempt is raised to the last one, and a pod is
-//! failed. If the leader changes meanwhile, the next leader continues (`abort.rs`, `timeout.rs`). Tested in
-//! `testing/latest.rs`.
+//! A superseded request is handled like one that timed out: it is raised to the final attempt, and
+//! a pod is failed. If the leader changes in between, the next leader continues (`abort.rs`,
+//! `timeout.rs`). Tested in `ledger/tests/only_latest.rs`.
 
 use super::Request;
 use crate::data::{Attempt, ClaimView};
@@ -10,15 +10,14 @@ use crate::messages::Cause;
 use crate::queue::{Came, Context, Subject};
 
 impl Request {
-    /// Its namespace, and the name of which only the newest request is to wait. `None` if the request gives no such
-    /// name.
+    /// Returns the request's namespace and `only-latest` value, if it has one.
     pub(crate) fn subject(&self) -> Option<Subject> {
         let name = self.wants()?.only_latest.clone()?;
         Some((self.view.namespace.clone(), name))
     }
 
-    /// When it was created. The first version seen tells that only if a watch showed the request when it was created,
-    /// or if the request was not changed since.
+    /// Returns the request's position in creation order. The first observed version reflects that
+    /// order only if the watch delivered the creation, or the request has not been modified since.
     pub(crate) fn came(&self) -> Came {
         let is_written = |claim: &ClaimView| claim.explained || claim.seq > 0;
         let is_as_created = !self.view.is_gate_open()
@@ -28,12 +27,12 @@ impl Request {
         Came::new(self.view.arrival, is_certain.then_some(self.first_version))
     }
 
-    /// It was granted what it asked for, now or before.
+    /// Returns `true` if the request has ever been granted.
     pub(crate) fn was_granted(&self) -> bool {
         self.view.is_gate_open() && (!self.is_claim() || self.view.granted.is_some())
     }
 
-    /// Why a request whose attempt is the last one gets nothing.
+    /// Returns why a request reached the final attempt.
     pub(super) fn why_given_up(&self, context: &Context) -> Cause {
         match self.is_outdated(context) {
             true => Cause::Superseded,
@@ -41,7 +40,7 @@ impl Request {
         }
     }
 
-    /// A newer request of the same name has come.
+    /// Returns `true` if a newer request has the same `only-latest` key.
     pub(super) fn is_outdated(&self, context: &Context) -> bool {
         let subject = self.subject();
         subject.is_some_and(|it| context.newest.is_outdated(&it, self.came()))

@@ -1,9 +1,11 @@
-//! How long the holder of a claim may use its slots: renewals, expiry, the longest hold, its pod, and the revoke
-//! (docs/internals/design.md 5.5; models `lease` and `ttl`).
+//! Lease expiry and revocation of granted claims (docs/internals/design.md 5.5; models `lease` and
+//! `ttl`).
 //!
-//! The controller revokes a claim by a write that tests the last renewal that it has seen, so a renewal that came
-//! since prevents the revoke. The slots are freed only after that write (`holder.rs`). One exception: if the API
-//! server refuses the write again and again, an operator can free the slots without it. Tested like `claim.rs`.
+//! A claim is revoked when its lease expires, its maximum hold time is reached, its pod terminates
+//! or an operator releases it. The revocation is conditional on the latest observed renewal, so a
+//! concurrent renewal makes it fail. The slots are freed only after that write succeeds
+//! (`release.rs`), with one exception: if the API server rejects it repeatedly, an operator can
+//! free them anyway. See `claim.rs` for the tests.
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, REVOKES_REFUSED_MAX};
@@ -13,15 +15,15 @@ use crate::data::{
 };
 use crate::queue::Context;
 
-/// Why a claim is taken away from its holder.
+/// The reason and message for revoking a claim.
 struct Revoke {
     reason: RevokeReason,
     message: String,
 }
 
 impl Request {
-    /// Checks the lease of a claim that is Granted and not released. Revokes the claim if there is a reason, else
-    /// looks again when the lease ends.
+    /// Checks a granted, unreleased claim. Revokes it if necessary, and otherwise schedules the
+    /// next check.
     pub(super) fn check_lease(&mut self, context: &Context, actions: &mut Actions) {
         let Some(claim) = &self.view.claim else {
             return;
@@ -45,7 +47,7 @@ impl Request {
             self.free_if_released(context, actions);
         }
         if !self.side_patch && self.side_patch_after <= now {
-            // The revoke is sent now.
+            // `side_patch` below will send the revocation immediately.
             self.claim.revoke_tests = seq;
         }
         let action = RequestAction::Claim(ClaimAction::Revoke {
@@ -56,8 +58,8 @@ impl Request {
         self.side_patch(action, context, actions);
     }
 
-    /// The API server has answered a revoke. After a refusal the claim is read, so that the next revoke tests the
-    /// current renewal.
+    /// Handles the response to a revocation. After a rejection, reads the claim so that the next
+    /// revocation tests the current renewal.
     pub(super) fn note_revoke_answered(
         &mut self,
         outcome: &PatchOutcome,
@@ -70,8 +72,8 @@ impl Request {
         }
     }
 
-    /// A live read has shown the claim. If its holder has renewed it, the revoke was refused for that reason, and the
-    /// next one follows immediately.
+    /// Resolves a rejected revocation after a live read. If a renewal caused the rejection, the
+    /// next revocation is not delayed.
     pub(super) fn settle_refused_revoke(&mut self, now: Tick) {
         if !std::mem::take(&mut self.claim.revoke_refused) {
             return;
@@ -84,7 +86,8 @@ impl Request {
         }
     }
 
-    /// One of its limits would not grant a new request now, or the reuse of claims is switched off.
+    /// Returns `true` if claim reuse is disabled, or one of the claim's limits would not grant a
+    /// new request.
     fn may_not_be_reused(&self, context: &Context) -> bool {
         let Some(reuse) = self.view.reuse() else {
             return false;
@@ -97,8 +100,8 @@ impl Request {
         })
     }
 
-    /// Asks its program to let at most `allowed` acquisitions use it at the same time, and to give back the rest
-    /// after their current uses.
+    /// Asks the client to retain at most `allowed` copies, and to release the rest once their
+    /// current acquisitions finish.
     pub(crate) fn recall(&mut self, allowed: u32, context: &Context, actions: &mut Actions) {
         let is_kept = self
             .view
@@ -111,7 +114,7 @@ impl Request {
         }
     }
 
-    /// Why a claim is to be taken away now.
+    /// Returns the reason to revoke the claim now, if any.
     fn reason_to_revoke(&self, context: &Context) -> Option<Revoke> {
         let claim = self.view.claim.as_ref()?;
         let now = context.now.tick;
@@ -119,13 +122,14 @@ impl Request {
             let limit = context.limits.get(key);
             limit.is_some_and(|limit| limit.is_released(self.uid()))
         };
-        // The limits in its record count too, because its slots may have been freed before it could be revoked.
+        // Also check the limits in the grant record, because the slots may have been freed before
+        // the claim could be revoked.
         let granted = self.view.granted.iter().flat_map(|it| it.leases.iter());
         let mut keys = self.held.iter().chain(granted.map(|it| &it.limit));
         if let Some(key) = keys.find(word) {
             return Some(Revoke {
                 reason: RevokeReason::ReleasedByOperator,
-                message: format!("an operator freed its slots of {key}"),
+                message: format!("an operator released its slots in {key}"),
             });
         }
         if let Some(end) = self.claim.pod_end {
@@ -135,7 +139,7 @@ impl Request {
                     End::Confirmed => RevokeReason::PodEnded,
                     End::Presumed | End::Live => RevokeReason::PodGone,
                 },
-                message: format!("its pod {name} (spec.podRef) has ended"),
+                message: format!("its pod {name} (spec.podRef) terminated"),
             });
         }
         let held = now.since(self.held_since?);
@@ -144,13 +148,13 @@ impl Request {
         {
             return Some(Revoke {
                 reason: RevokeReason::MaxHold,
-                message: format!("it was held for maxHoldSeconds, {} s", most.0 / 1000),
+                message: format!("it reached maxHoldSeconds ({} s)", most.0 / 1000),
             });
         }
         let (at, lapses) = self.lease_deadline()?;
         (at <= now).then(|| {
             let how = if lapses {
-                "its holder has not confirmed the grant"
+                "its holder did not confirm the grant"
             } else {
                 "its holder did not renew it in time"
             };
@@ -161,8 +165,8 @@ impl Request {
         })
     }
 
-    /// Until when the lease of a granted claim lasts, and whether that is the short time of a grant that its holder
-    /// has to confirm.
+    /// Returns when a granted claim's lease expires, and whether that is the shorter deadline for
+    /// confirming a grant.
     fn lease_deadline(&self) -> Option<(Tick, bool)> {
         let claim = self.view.claim.as_ref()?;
         let (seq, seen) = self.claim.renewed?;
@@ -186,7 +190,7 @@ impl Request {
         actions.extend(most.into_iter().chain(deadline).min().map(Action::WakeAt));
     }
 
-    /// Reads the pod in `spec.podRef` from time to time, because the claim ends with that pod.
+    /// Polls the pod in `spec.podRef`, because the claim is revoked when that pod terminates.
     fn look_after_its_pod(&mut self, context: &Context, actions: &mut Actions) {
         let pod = self.view.claim.as_ref().and_then(|it| it.pod.clone());
         let Some((pod, name)) = pod else {
@@ -204,7 +208,7 @@ impl Request {
         }));
     }
 
-    /// Takes in what a live read has found of the pod in `spec.podRef`.
+    /// Handles a live read of the pod in `spec.podRef`.
     pub(crate) fn holder_pod_read(&mut self, found: &Found<End>, now: Tick) {
         self.claim
             .pod_read

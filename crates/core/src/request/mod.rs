@@ -1,24 +1,25 @@
-//! One pod, claim or Job that asks for slots, from when it is first seen until it can be forgotten.
+//! The state machine of one pod, claim or Job that requests slots.
 //!
-//! A request reads limits, queues and the time ([`Context`]), changes only itself, and returns a list of actions
-//! ([`Action`]). Its fields are private to this folder. Start with `step.rs`.
+//! A request reads the limits, the queues and the time ([`Context`]), modifies only itself, and
+//! returns a list of [`Action`]s. Its fields are private to this module. Start with `reconcile.rs`.
 //!
-//! | question | file |
+//! | file | contents |
 //! |---|---|
-//! | what is to be done in each situation? | `step.rs`: the table of docs/internals/design.md 5.1 |
-//! | what does it take from which limits? | `resolve.rs` |
-//! | what must be true before its gate opens? | `grant.rs` |
-//! | how is a grant taken back? | `abort.rs` |
-//! | how long does it wait? | `timeout.rs` |
-//! | has a newer request taken its place? | `latest.rs` |
-//! | has a pod or claim ended? | `end.rs` |
-//! | when are the slots of a dead holder free? | `holder.rs` |
-//! | which running holders are not counted yet? | `count_running.rs` |
-//! | may a claim wait, and how does it end? | `claim.rs` |
-//! | how long may a claim's holder use its slots? | `lease.rs` |
-//! | how many acquisitions may use a claim at the same time? | `copies.rs` |
-//! | how does a whole Job differ from a pod? | `job.rs` |
-//! | what follows from answers and live reads? | `answer.rs` |
+//! | `reconcile.rs` | the recovery table of docs/internals/design.md 5.1 |
+//! | `resolve.rs` | the amounts that a request takes from each limit |
+//! | `grant.rs` | writing leases and opening the gate |
+//! | `abort.rs` | rolling back a grant |
+//! | `timeout.rs` | wait timeouts |
+//! | `only_latest.rs` | superseded requests |
+//! | `observe.rs` | watch events, live reads and patch responses |
+//! | `presence.rs` | whether the object still exists |
+//! | `termination.rs` | whether the holder has terminated |
+//! | `release.rs` | freeing the slots of a terminated holder |
+//! | `adopt.rs` | counting running holders that have no lease |
+//! | `claim.rs` | admission and deletion of claims |
+//! | `claim_expiry.rs` | lease expiry and revocation of claims |
+//! | `copies.rs` | concurrent use of one claim |
+//! | `job.rs` | whole Jobs |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -69,76 +70,77 @@ use sending::Sending;
 /// A request and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Request {
-    /// Last version seen.
+    /// The latest observed version.
     view: Box<RequestView>,
-    /// Version in which it was first seen.
+    /// The first observed version.
     first_version: Version,
-    /// About how many kilobytes it takes.
+    /// The estimated memory use, in kilobytes.
     weight: usize,
     /// Whether the object exists. While it is unresolved, `view` is synthesized from a lease.
     presence: Presence,
-    /// How far its grant has come.
+    /// The progress of the grant.
     phase: Phase,
-    /// Its place in the queues.
+    /// The state with respect to the queues.
     place: Place,
-    /// The annotations and labels from which it was resolved. It is resolved again when they change.
+    /// The annotations and labels that the request was resolved from. It is resolved again when
+    /// they change.
     resolved_from: Option<Source>,
-    /// Worker labels it was resolved from, with their values.
+    /// The worker labels used for resolution, with their values.
     worker_labels: Vec<(Name, Option<Name>)>,
-    /// Limits whose acknowledged status names it.
+    /// Limits whose acknowledged status has a lease for this request.
     held: BTreeSet<LimitKey>,
-    /// Limits that it names.
+    /// Limits that the request references.
     named: BTreeSet<LimitKey>,
     /// The schedule for live reads of the object.
     live_read: LiveRead,
-    /// The version known when the last live read began.
+    /// The version that was known when the latest live read started.
     read_base: Version,
-    /// Since when its end is presumed.
+    /// When termination was first presumed.
     presumed_since: Option<Tick>,
-    /// Its node is proven to be out of service.
+    /// Whether the pod's node is confirmed to be out of service.
     node_out: bool,
-    /// It is granted nothing before this time, for this cause.
+    /// The time until which the request is ineligible, and the cause.
     retry_after: Option<(Tick, Cause)>,
-    /// When it was first seen.
+    /// When the request was first observed.
     first_seen: Tick,
-    /// How long it had already waited when it was first seen, by its time stamp. `None`: a watch showed it when it
-    /// was created.
+    /// How long the request had already waited when it was first observed, according to its
+    /// creation timestamp. `None` if the watch delivered its creation.
     waited_before: Option<Span>,
-    /// The cause that its last event named.
+    /// The cause reported by the latest event.
     told: Option<Cause>,
-    /// A patch beside the grant (finalizer, label, phase) is under way.
+    /// Whether a patch that is not part of the grant (finalizer, label, phase) is in flight.
     side_patch: bool,
-    /// No side patch before then.
+    /// The earliest time for the next side patch.
     side_patch_after: Tick,
-    /// Its annotations when its gate was first seen open. Later edits change nothing.
+    /// The annotations last observed with the gate open, for detecting edits that come too late.
     settled_text: Option<Arc<RequestText>>,
-    /// An event has said that its timeout has passed.
+    /// Whether an event has reported the timeout.
     timeout_told: bool,
-    /// When it was first seen holding its slots.
+    /// When the request was first observed holding its slots.
     held_since: Option<Tick>,
-    /// What was seen of a claim.
+    /// Claim-specific state.
     claim: ClaimWatch,
-    /// What was seen of a Job.
+    /// Job-specific state.
     job: JobWatch,
 }
 
-/// How far the grant of a request has come.
+/// The progress of a request's grant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Phase {
-    /// It has nothing under way.
+    /// No grant or abort is in progress.
     Waiting,
-    /// Its leases are being written.
+    /// The leases are being written.
     Acquiring(Plan),
-    /// All its leases are durable, and the patch that opens its gate is under way.
+    /// All leases are durable, and the patch that opens the gate is being sent.
     OpeningGate(Plan, Sending),
-    /// Its attempt is being raised.
+    /// The attempt is being raised.
     Aborting(Abort),
-    /// Its gate is open, or it has ended.
+    /// The gate is open, or the request has terminated.
     Held,
 }
 
 impl Request {
-    /// A request that was seen for the first time.
+    /// Creates a request from its first observed version.
     pub(crate) fn new(view: Box<RequestView>, now: Tick) -> Self {
         Self {
             first_version: view.version,
@@ -169,13 +171,13 @@ impl Request {
         }
     }
 
-    /// When this process saw it first.
+    /// Returns when this process first observed the request.
     pub(crate) fn first_seen(&self) -> Tick {
         self.first_seen
     }
 
-    /// Makes a request for a holder of which only this lease is known. Its pod or claim may have ended while no
-    /// controller ran.
+    /// Creates a request for a holder that is known only from this lease. Its pod or claim may have
+    /// terminated while no controller was running.
     pub(crate) fn unresolved(lease: &Lease, now: Tick) -> Self {
         let claim = ClaimView {
             phase: ClaimPhase::Granted,
@@ -209,8 +211,8 @@ impl Request {
         }
     }
 
-    /// A restored backup shows the request in this version. All decisions about it since then are void, but reads and
-    /// patches under way are not.
+    /// Resets the request to a version restored from backup. All later decisions are discarded, but
+    /// reads and patches in flight are still tracked.
     pub(crate) fn restore(&mut self, view: Box<RequestView>, now: Tick) {
         let old = std::mem::replace(self, Self::new(view, now));
         self.held = old.held;
@@ -235,29 +237,30 @@ impl Request {
         self.view.job.is_some()
     }
 
-    /// About how many kilobytes it takes, as it was last weighed.
+    /// Returns the most recent memory estimate, in kilobytes.
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
 
-    /// Weighs it as it is now.
+    /// Recomputes and returns the memory estimate.
     pub(crate) fn weigh(&mut self) -> usize {
         self.weight = self.view.weight();
         self.weight
     }
 
-    /// Only its leases are known.
+    /// Returns `true` if the request is known only from its leases.
     pub(crate) fn is_unresolved(&self) -> bool {
         self.presence.is_unresolved()
     }
 
-    /// It waits, as far as is known.
+    /// Returns `true` if the request is waiting, as far as is known.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.view.is_gate_open() && self.presence.may_exist()
     }
 
-    /// Whether a follower may forget it. A pod with our finalizer and a claim that has ended are kept: the leader has
-    /// to remove the finalizer, and to delete the claim after a while.
+    /// Returns `true` if a follower may forget the request. Pods with our finalizer and finished
+    /// claims are retained, because a leader must remove the finalizer and eventually delete the
+    /// claim.
     pub(crate) fn is_over(&self) -> bool {
         let ended = self.end_seen() == End::Confirmed;
         let kept = self.view.finalizer || self.is_claim();
@@ -268,7 +271,7 @@ impl Request {
         &self.place
     }
 
-    /// Sets its place in the queues. Returns the previous one.
+    /// Sets the queue state and returns the previous one.
     pub(crate) fn set_place(&mut self, place: Place) -> Place {
         std::mem::replace(&mut self.place, place)
     }
@@ -283,24 +286,24 @@ impl Request {
         )
     }
 
-    /// Limits whose acknowledged status names it.
+    /// Returns the limits whose acknowledged status has a lease for this request.
     pub(crate) fn held(&self) -> &BTreeSet<LimitKey> {
         &self.held
     }
 
-    /// The status of this limit names it from now on.
+    /// Records that a limit's status now has a lease for this request.
     pub(crate) fn lease_came(&mut self, key: &LimitKey) {
         self.held.insert(key.clone());
     }
 
-    /// The status of this limit no longer names it, so a live read has to show again whether it runs.
+    /// Records that a limit's status no longer has a lease for this request.
     pub(crate) fn lease_left(&mut self, key: &LimitKey, now: Tick) {
         self.held.remove(key);
         self.look_anew(now);
     }
 
-    /// A status shows less of it than before. No lease is written for it again before a live read has shown what it
-    /// holds.
+    /// Handles a lease that was removed or reduced. No lease is rewritten for the request until a
+    /// live read confirms what it holds.
     pub(crate) fn look_anew(&mut self, now: Tick) {
         if !self.is_unresolved() {
             self.presence.invalidate_alive();
@@ -308,37 +311,37 @@ impl Request {
         }
     }
 
-    /// Limits that it names.
+    /// Returns the limits that the request references.
     pub(crate) fn named(&self) -> &BTreeSet<LimitKey> {
         &self.named
     }
 
-    /// Sets the limits that it names. Returns the previous ones.
+    /// Sets the referenced limits and returns the previous ones.
     pub(crate) fn set_named(&mut self, named: BTreeSet<LimitKey>) -> BTreeSet<LimitKey> {
         std::mem::replace(&mut self.named, named)
     }
 
-    /// Grants it nothing before this time, for this cause.
+    /// Makes the request ineligible until the given time.
     pub(crate) fn hold_back(&mut self, until: Tick, cause: Cause) {
         self.retry_after = Some((until, cause));
     }
 
-    /// Whether it has ended, as far as is known.
+    /// Returns the termination state, as far as is known.
     pub(crate) fn end_seen(&self) -> End {
         judge(&self.view, self.presence.gone())
     }
 
-    /// The cause that its last event named.
+    /// Returns the cause reported by the latest event.
     pub(crate) fn told(&self) -> Option<&Cause> {
         self.told.as_ref()
     }
 
-    /// An event has named this cause.
+    /// Records that an event reported `cause`.
     pub(crate) fn set_told(&mut self, cause: Cause) {
         self.told = Some(cause);
     }
 
-    /// How far it has come.
+    /// Returns the progress of the grant, without its associated data.
     pub(crate) fn stage(&self) -> Stage {
         match &self.phase {
             Phase::Waiting => Stage::Waiting,
@@ -348,7 +351,7 @@ impl Request {
         }
     }
 
-    /// The patch that opens its gate, or raises its attempt.
+    /// Returns the retry state of the patch that opens the gate or raises the attempt.
     fn sending_mut(&mut self) -> Option<&mut Sending> {
         match &mut self.phase {
             Phase::OpeningGate(_, sending) => Some(sending),
@@ -357,7 +360,7 @@ impl Request {
         }
     }
 
-    /// Its durable leases, with their attempts.
+    /// Iterates over the attempts of the request's durable leases.
     fn attempts<'a>(
         &'a self,
         context: &'a Context,
@@ -367,14 +370,14 @@ impl Request {
     }
 }
 
-/// How far a request has come.
+/// The progress of a request's grant, without its associated data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
     Waiting,
-    /// Its leases are being written, or its gate is being opened.
+    /// The leases are being written, or the gate is being opened.
     Granting,
-    /// Its attempt is being raised.
+    /// The attempt is being raised.
     Aborting,
-    /// Its gate is open, or it has ended.
+    /// The gate is open, or the request has terminated.
     Held,
 }

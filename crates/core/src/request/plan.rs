@@ -1,4 +1,4 @@
-//! What a grant takes, and whether that still holds.
+//! The plan of a grant in progress, and the checks that it is still valid.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,28 +7,29 @@ use super::{Phase, Request};
 use crate::data::{Amount, Attempt, LimitKey, Name, RequestText, Terms, Token, Uid};
 use crate::queue::{Context, Shape};
 
-/// What a grant takes, decided at one moment from one content of the request.
+/// The leases that a grant needs, computed from one snapshot of the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
     pub(super) attempt: Attempt,
     pub(super) text: Arc<RequestText>,
     pub(super) labels: Vec<(Name, Option<Name>)>,
     pub(super) items: BTreeMap<LimitKey, Item>,
-    /// The terms that the grant would fix for a claim.
+    /// The lease terms, if the request is a claim.
     pub(super) terms: Option<Terms>,
 }
 
-/// One limit of a plan.
+/// The part of a plan that concerns one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Item {
-    /// A lease. `durable` has the limit's uid and the token, once the lease is durable.
+    /// A lease is needed. `durable` holds the limit's UID and the token once the lease is durable.
     Lease {
         amount: Amount,
         durable: Option<(Uid, Token)>,
     },
-    /// The limit is Disabled. `confirmed`: a live read has shown that, and a status that lets pods through.
+    /// The limit is `Disabled`. `confirmed` is set once a live read has confirmed that, along with
+    /// an open status.
     Open { amount: Amount, confirmed: bool },
-    /// The limit does not exist. `confirmed`: a live read has shown that.
+    /// The limit does not exist. `confirmed` is set once a live read has confirmed that.
     Absent { confirmed: bool },
 }
 
@@ -40,7 +41,7 @@ impl Plan {
         })
     }
 
-    /// The plan takes what this shape asks for.
+    /// Returns `true` if the plan matches the demand of `shape`.
     pub(super) fn matches(&self, shape: &Shape) -> bool {
         let planned = |(key, amount): (&LimitKey, &Amount)| match self.items.get(key) {
             Some(Item::Lease { amount: is, .. }) => is == amount,
@@ -50,7 +51,7 @@ impl Plan {
         shape.demand.len() == self.items.len() && shape.demand.iter().all(planned)
     }
 
-    /// Every part of the plan is durable, or still on its way to be.
+    /// Returns `true` if every entry of the plan is durable or can still become durable.
     pub(super) fn is_backed(&self, uid: &Uid, context: &Context) -> bool {
         self.items.iter().all(|(key, item)| {
             let Some(limit) = context.limits.get(key) else {
@@ -80,7 +81,7 @@ impl Plan {
 }
 
 impl Request {
-    /// Its plan, while one is being carried out.
+    /// Returns the plan of the grant in progress, if any.
     pub(super) fn plan(&self) -> Option<&Plan> {
         match &self.phase {
             Phase::Acquiring(plan) | Phase::OpeningGate(plan, _) => Some(plan),

@@ -7,8 +7,8 @@
 //! - Direct API responses: live reads, lists of a Job's pods, and our own claim deletions. Only
 //!   these prove that the object is gone (docs/internals/design.md 5.3).
 //!
-//! No transition leaves [`Existence::Gone`]. The request starts over with a new [`Presence`] when it
-//! is resolved, or restored from a backup.
+//! No transition leaves [`Existence::Gone`]. The request starts over with a new [`Presence`] when
+//! it is resolved, or restored from a backup.
 
 use super::end::Gone;
 use crate::data::Version;

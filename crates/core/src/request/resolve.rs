@@ -1,8 +1,8 @@
-//! Determines what a request takes from the limits that it names. A family becomes the limit of a worker, and several
-//! mentions of one limit become one amount.
+//! Resolves the limits that a request references to the amounts that it takes. A family resolves to
+//! a worker's limit, and multiple mentions of one limit are merged.
 //!
-//! This module changes nothing. A request is resolved again whenever its text, its labels or the objects it names
-//! change.
+//! Resolution has no side effects. It is repeated whenever the request's annotations, its labels or
+//! the referenced objects change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use crate::limit::Limit;
 use crate::messages::Cause;
 use crate::queue::{Context, Shape, service_of};
 
-/// What a request is resolved from: its annotations and its labels.
+/// The inputs of resolution: the annotations and the labels.
 pub(super) type Source = (Arc<RequestText>, Arc<BTreeMap<Name, Name>>);
 
-/// What resolving a request found.
+/// The result of resolving a request.
 #[derive(Debug)]
 pub(crate) struct Resolved {
-    /// What it takes, or why that cannot be determined.
+    /// The shape, or the reason it cannot be determined.
     pub(super) shape: Result<Shape, Cause>,
-    /// If `shape` is an error: what it takes from those limits that could be resolved.
+    /// If `shape` is an error, the demand on the limits that could be resolved.
     rest: BTreeMap<LimitKey, Amount>,
-    /// Worker labels it was resolved from, with their values.
+    /// The worker labels used, with their values.
     labels: Vec<(Name, Option<Name>)>,
-    /// Limits whose coming, going or becoming a family changes the answer.
+    /// Limits whose creation, deletion or conversion to a family changes the result.
     pub(super) named: BTreeSet<LimitKey>,
-    /// Workers' limits that have to exist for it: family and worker.
+    /// The derived limits that must exist, as pairs of family and worker.
     workers: Vec<(LimitKey, Name)>,
 }
 
-/// What it takes, the limits that it names, and the workers whose limits have to exist for it, by family.
+/// The shape, the referenced limits, and the required workers with their families.
 type Parts = (
     Result<Shape, Cause>,
     BTreeSet<LimitKey>,
@@ -43,20 +43,20 @@ type Parts = (
 );
 
 impl Resolved {
-    /// What it takes from each limit that could be resolved. A running pod counts there, even if another limit could
-    /// not be.
+    /// Returns the demand on each limit that could be resolved. A running pod counts in those
+    /// limits even if another could not be resolved.
     pub(super) fn into_demand(self) -> BTreeMap<LimitKey, Amount> {
         self.shape.map_or(self.rest, |shape| shape.demand)
     }
 
-    /// What the router needs of it.
+    /// Returns the parts that the ledger needs.
     pub(crate) fn into_parts(self) -> Parts {
         (self.shape, self.named, self.workers)
     }
 }
 
 impl Request {
-    /// What it asks for now, if it waits and that may have changed.
+    /// Resolves the request again if it is waiting and its inputs have changed.
     pub(crate) fn resolve_anew(&mut self, context: &Context) -> Option<Resolved> {
         if !self.is_waiting() || self.end_seen() == End::Confirmed {
             return None;
@@ -79,13 +79,13 @@ impl Request {
         Some(resolved)
     }
 
-    /// A limit that it names has changed, so it may take from another limit now.
+    /// Invalidates the resolution, because a referenced limit has changed.
     pub(crate) fn forget_resolution(&mut self) {
         self.resolved_from = None;
     }
 }
 
-/// What a request takes from which limits, as things are now.
+/// Resolves a request against the current limits.
 pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
     let mut resolved = Resolved {
         shape: Err(Cause::RequestDeleting),
@@ -97,7 +97,7 @@ pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
     resolved.shape = match &view.ask {
         Ask::Bad(why) => Err(Cause::BadAnnotation(Arc::clone(why))),
         Ask::Wants(_) if view.attempt.is_none() => Err(Cause::BadAnnotation(
-            "sluice.dev/attempt is neither a number nor timed-out".into(),
+            "invalid sluice.dev/attempt: expected a number or timed-out".into(),
         )),
         Ask::Wants(wants) => resolved.demand(view, wants, context),
     };
@@ -131,7 +131,7 @@ impl Resolved {
             if let Some(amount) = merged {
                 demand.insert(key, amount);
             } else if known.is_some_and(Amount::is_rate) != mention.amount.is_rate() {
-                let why = format!("{key} is named both for slots and for a rate");
+                let why = format!("{key} is requested both for slots and for a rate");
                 trouble.get_or_insert(Cause::BadAnnotation(why.into()));
             } else {
                 trouble.get_or_insert(Cause::ExceedsLimit(key));
@@ -158,7 +158,7 @@ impl Resolved {
         }
     }
 
-    /// The limit that serves a request which names this one.
+    /// Returns the limit that serves a reference to the given limit.
     fn serving(
         &mut self,
         view: &RequestView,
@@ -221,19 +221,19 @@ pub(super) fn worker_of(
     };
     if !is_segment(value.as_str()) {
         return Err(unknown(&format!(
-            "has the value {value:?}, which no key can contain: lower case letters and digits, single '-' and '.' between them"
+            "has the value {value:?}, which is not valid in a key: expected lowercase letters and digits, separated by a single '-' or '.'"
         )));
     }
     let length = family.child(value).name.as_str().len();
     if length > OBJECT_NAME_BYTES_MAX {
         return Err(unknown(&format!(
-            "has the value {value:?}, with which the name of the worker's limit would have {length} characters; the most is {OBJECT_NAME_BYTES_MAX}"
+            "has the value {value:?}, which would make the name of the worker's limit {length} characters long; the maximum is {OBJECT_NAME_BYTES_MAX}"
         )));
     }
     Ok(value.clone())
 }
 
-/// One segment of a key, as it may be part of an object's name: `[a-z0-9]+([-.][a-z0-9]+)*`.
+/// Returns `true` if `text` is a valid key segment: `[a-z0-9]+([-.][a-z0-9]+)*`.
 fn is_segment(text: &str) -> bool {
     let word = |part: &str| {
         !part.is_empty()

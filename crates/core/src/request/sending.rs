@@ -1,34 +1,34 @@
-//! A patch that is sent until it succeeds: the one that opens a gate, or the one that raises an attempt.
+//! Retry state for the patches that open a gate or raise an attempt.
 //!
-//! After a refusal, or without an answer, the request is read before the next try: if the patch was applied, the version read
-//! shows it (`answer.rs`).
+//! After a rejection or a timeout, the request is read before the patch is retried, to find out
+//! whether it was applied (`observe.rs`).
 
 use std::sync::Arc;
 
 use crate::data::backoff::{back_off, back_off_unanswered};
 use crate::data::{Span, Tick, Uid};
 
-/// The state of a patch that is sent until it succeeds.
+/// The state of a patch that is retried until it succeeds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Sending {
     pub(super) state: Sent,
     pub(super) tries: u32,
-    /// Since when live reads have shown that it is not applied.
+    /// When a live read first found that the patch was not applied.
     pub(super) failing_since: Option<Tick>,
-    /// The last try was refused, not merely unanswered.
+    /// Whether the latest attempt was rejected, as opposed to timing out.
     pub(super) refused: bool,
-    /// What the last refusal said.
+    /// The message of the latest failure.
     pub(super) message: Option<Arc<str>>,
 }
 
-/// How far the current try has come.
+/// The state of the current attempt to send the patch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Sent {
-    /// To be sent, but not before this time.
+    /// The patch is due at this time.
     Due(Tick),
-    /// Sent, not answered.
+    /// The patch was sent and the response is pending.
     Flying,
-    /// Refused or not answered; the request must be read before it is sent again.
+    /// The patch was rejected or timed out. The request must be read before a retry.
     Doubtful,
 }
 
@@ -43,13 +43,15 @@ impl Sending {
         }
     }
 
-    /// Whether it has failed for this long, although the API server answers.
+    /// Returns `true` if the patch has been failing for `span`, although the API server responds to
+    /// reads.
     pub(super) fn has_failed_for(&self, span: Span, now: Tick) -> bool {
         let since = self.failing_since;
         since.is_some_and(|since| now.since(since) >= span)
     }
 
-    /// A live read has shown that it is not applied: it is sent again after a pause, which doubles.
+    /// Schedules a retry with exponential backoff, after a live read found that the patch was not
+    /// applied.
     pub(super) fn try_again(&mut self, uid: &Uid, now: Tick) {
         let pause = match self.refused {
             true => back_off(self.tries, uid.as_str()),

@@ -1,8 +1,9 @@
-//! What is to be done about a request: the recovery table of docs/internals/design.md 5.1, as one `match`.
+//! Level-triggered reconciliation of a request: the recovery table of docs/internals/design.md 5.1,
+//! as one `match`.
 //!
-//! What is done depends only on the present state: whether the holder has ended, whether its gate is open, which
-//! leases are durable, and what is under way. So a new leader, a lost answer and the normal case all take the same
-//! path.
+//! The next step depends only on the current state: whether the holder has terminated, whether its
+//! gate is open, which leases are durable, and which operations are in progress. A leader change, a
+//! lost response and the normal case therefore all take the same path.
 
 use super::abort::Why;
 use super::{Action, Actions, Ground, Phase, Release, Request};
@@ -10,47 +11,49 @@ use crate::data::{Attempt, End, LimitKey};
 use crate::messages::Cause;
 use crate::queue::{Context, Place, ShapeId};
 
-/// The situation of a request. If several apply, `find` returns the first that it checks.
+/// A row of the recovery table. If several apply, `situation` returns the first that it checks.
 #[derive(Debug)]
 enum Situation {
-    /// It has ended, or is gone.
+    /// The request has terminated or is gone.
     Ended(End),
-    /// Only its leases are known, not its pod or claim.
+    /// The request is known only from its leases.
     LeaseAlone,
-    /// A Job that is gone, whose pods may still run.
+    /// The request is a deleted Job whose pods may still be running.
     PodsLeft,
-    /// Its gate is open: it may run, and holds its slots.
+    /// The gate is open, so the request may be running and holds its slots.
     Running(End),
-    /// Its gate is closed again. Only a restored backup shows that.
+    /// The gate is closed again, which only happens after a restore from backup.
     GatedAgain,
-    /// Its attempt is being raised.
+    /// The attempt is being raised.
     AbortUnderWay,
-    /// Its grant is under way.
+    /// The grant is in progress.
     GrantUnderWay,
-    /// It has a lease of a higher attempt than its own.
+    /// The request has a lease with a higher attempt than its own.
     NewerLease,
-    /// A new claim that may be refused, once a live read of this limit has confirmed why.
+    /// A new claim will be denied if a live read of this limit confirms the cause.
     Unconfirmed(LimitKey),
-    /// It gets nothing: it is refused on arrival, its timeout has passed, or a newer request has replaced it.
+    /// The request must stop waiting: it was denied on arrival, timed out or was superseded.
     GivesUp(Why),
-    /// It has some or all leases of its current attempt, and there is room for the rest.
+    /// The request has some or all leases of its current attempt, and there is capacity for the
+    /// rest.
     Resumable(ShapeId),
-    /// It has leases of its current attempt, but its grant cannot be finished.
+    /// The request has leases of its current attempt, but the grant cannot be completed.
     Unresumable(Why),
-    /// It has no lease of its current attempt, and this is its place in the queues.
+    /// The request has no lease of its current attempt, and belongs in this queue state.
     NoLease(Place),
-    /// It has no such lease, and what it asks for cannot be determined.
+    /// The request has no lease of its current attempt, and its shape cannot be determined.
     NoShape,
 }
 
 impl Request {
-    /// Looks at the request in its current state, and takes the step that the table gives for its situation.
+    /// Takes the step that the recovery table specifies for the request's current state.
     pub(crate) fn review(&mut self, context: &Context, actions: &mut Actions) {
         let found = self.find(context);
         if !matches!(found, Situation::Ended(_)) && !self.view.is_gate_open() {
-            // Holders can never be told of leases of older attempts.
+            // Leases of older attempts can never be granted.
             self.remove_older_leases(context, actions);
-            // If a restored backup shows its gate again, it does not run, and no slots are kept for it.
+            // A request whose gate was restored from backup is not running, so it needs no
+            // tentative leases.
             self.give_up_all_doubtful(context, actions);
         }
         match found {
@@ -116,7 +119,7 @@ impl Request {
             return Situation::GivesUp(Why::TimedOut);
         }
         let is_current = newest.is_some() && newest >= self.view.attempt;
-        // A grant that an earlier leader began is finished first, if that is possible.
+        // If possible, complete a grant that an earlier leader started instead of superseding it.
         if !gives_up && !is_current && !self.view.deleting && self.is_outdated(context) {
             return Situation::GivesUp(Why::Denied(Cause::Superseded));
         }
@@ -126,7 +129,7 @@ impl Request {
             (None, true, _) => Situation::Unresumable(Why::Edited),
             (None, false, _) => Situation::NoShape,
             (Some(id), false, Some(cause)) => Situation::NoLease(Place::Ineligible(id, cause)),
-            // Leases of older attempts are being removed; it waits for that.
+            // Wait until the leases of older attempts have been removed.
             (Some(id), false, None) if newest.is_some() => {
                 Situation::NoLease(Place::Ineligible(id, Cause::Unsettled))
             }
@@ -146,13 +149,13 @@ impl Request {
         actions.extend(older.map(|(key, _)| Action::GiveBack(key.clone(), void)));
     }
 
-    /// An open gate is never closed again; only a restored backup can show that.
+    /// Resumes waiting after a restore from backup, the only way that an open gate closes again.
     fn wait_again(&mut self, actions: &mut Actions) {
         self.phase = Phase::Waiting;
         actions.push(Action::Again);
     }
 
-    /// Why the request itself can be granted nothing now, whatever its limits say.
+    /// Returns why the request is ineligible regardless of its limits, if it is.
     fn own_cause(&self, context: &Context) -> Option<Cause> {
         if self.view.deleting {
             return Some(Cause::RequestDeleting);
@@ -171,7 +174,7 @@ impl Request {
         self.lacks_proof(context)
     }
 
-    /// A request that the watch does not show is labelled again, and read from time to time.
+    /// Polls a request that the watch does not cover, and restores its label.
     fn look_if_unwatched(&mut self, context: &Context, actions: &mut Actions) {
         let is_there = self.presence.may_exist();
         if self.is_unwatched() && !self.is_unresolved() && is_there && !self.is_being_deleted() {

@@ -1,9 +1,10 @@
-//! How long a request waits before it gives up.
+//! Wait timeouts.
 //!
-//! The time since this process first saw a request is measured by its own monotonic clock. The time stamp of a
-//! request matters only if it had waited before, so that a list showed it first. Then the server's clock is compared
-//! with the stamp, but only after a while: the clock of one API server can be wrong, and at the start there may be no
-//! other answers yet. So a request may give up late, but never early. Tested in `testing/trouble.rs`.
+//! Time since this process first observed a request is measured on its monotonic clock. The
+//! creation timestamp matters only for a request that was discovered by a list, and so had already
+//! been waiting. It is compared with the API server's clock only after a delay, because one API
+//! server's clock can be wrong, and at startup there may be no other responses yet. A request may
+//! therefore time out late, but never early. Tested in `ledger/tests/fault_isolation.rs`.
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{
@@ -14,7 +15,7 @@ use crate::data::{Ask, Attempt, LimitKey, Now, RequestAction, Span, Wants};
 use crate::messages::{Cause, Notice, WaitMessage, timed_out};
 use crate::queue::{Context, Waits};
 
-/// Time stamps are cut off to whole seconds.
+/// Kubernetes timestamps are truncated to whole seconds.
 const STAMP_PRECISION: Span = Span::seconds(1);
 
 impl Request {
@@ -25,7 +26,7 @@ impl Request {
         }
     }
 
-    /// Its timeout has passed, and it is to give up then.
+    /// Returns `true` if the timeout has elapsed and the request must stop waiting.
     pub(super) fn timed_out(&self, context: &Context) -> bool {
         let Some(wants) = self.wants() else {
             return false;
@@ -39,10 +40,10 @@ impl Request {
         wants.fail_on_timeout && self.waited(context.now) >= timeout
     }
 
-    /// A claim gets a little extra time if its grant is under way, or if it waits for something that passes by
-    /// itself. A claim that does not want to wait at all is tried once.
+    /// Returns `true` if a claim has timed out. A claim gets a grace period while its grant is in
+    /// progress or its cause is transient. A claim with a zero timeout is tried once.
     fn claim_timed_out(&self, timeout: Span, context: &Context) -> bool {
-        // A program may give back some slots very soon.
+        // A client may be about to release pooled slots.
         let may_come = |key: &LimitKey, within| {
             let waits = Waits {
                 program: self.view.reuse().map(|reuse| &reuse.program),
@@ -50,14 +51,16 @@ impl Request {
                 within,
             };
             let waited = self.waited(context.now);
-            // A recall takes two writes and two watch events, so its round trip gets more time than the decision to recall.
+            // A recall takes two writes and two watch events, so its round trip gets more time
+            // than the decision to recall.
             let is_recalled = context.kept.coming(key, waits, context.now.tick) > 0;
             is_recalled && waited < TRY_PATIENCE.plus(RECALL_PATIENCE)
                 || waited < TRY_PATIENCE && context.kept.within_reach(key, waits) > 0
         };
         let settles = || match context.why(&self.place) {
             None | Some(Cause::Unsettled | Cause::NotCounted(_) | Cause::ChildPending(_)) => true,
-            // There is room. Only a pass over the queues can say whether it is reserved for other requests.
+            // There is capacity, and only a scheduling pass can determine whether it is reserved
+            // for other requests.
             Some(Cause::Reserved(_)) => !self.claim.tried,
             Some(Cause::NoRoom(key)) => may_come(&key, None),
             Some(Cause::NamespaceFull(key)) => may_come(&key, Some(&self.view.namespace)),
@@ -68,8 +71,8 @@ impl Request {
             || waited >= timeout && self.plan().is_none() && !settles()
     }
 
-    /// Looks at the request again when its timeout has passed, and then reports that, or fails the pod. Also finishes
-    /// a claim that has ended.
+    /// Handles the wait timeout, and cleans up a finished claim. Schedules a wakeup for the
+    /// timeout; once it has elapsed, reports it or fails the pod.
     pub(super) fn mind_the_time(&mut self, context: &Context, actions: &mut Actions) {
         self.mind_the_timeout(context, actions);
         self.finish_claim(context, actions);
@@ -92,7 +95,7 @@ impl Request {
             return;
         };
         let left = match self.patience_left(timeout, context.now) {
-            // During the extra time, the claim is looked at again and again.
+            // Poll during the grace period.
             Span(0) if self.is_claim() => CLAIM_TIMEOUT_LOOK_EVERY,
             left => left,
         };
@@ -106,7 +109,7 @@ impl Request {
         }
     }
 
-    /// Why it gets nothing any more, with a sentence for people.
+    /// Returns the cause and message for a request that reached the final attempt.
     pub(super) fn explain_end(&self, context: &Context) -> (Cause, String) {
         let cause = self.why_given_up(context);
         let message = if cause == Cause::Superseded {
@@ -130,30 +133,32 @@ impl Request {
         }
     }
 
-    /// How long it has waited at least.
+    /// Returns a lower bound on how long the request has waited.
     fn waited(&self, now: Now) -> Span {
         let own = now.tick.since(self.first_seen);
         match self.waited_before {
             Some(before) if own >= CLOCK_SETTLES_AFTER => {
-                // The clock may have been wrong then or may be wrong now: the shorter time is certain.
+                // The clock may have been wrong then or may be wrong now, so use the shorter
+                // duration.
                 own.plus(before).min(self.stamped_wait(now)).max(own)
             }
             Some(_) | None => own,
         }
     }
 
-    /// How long it has waited by its stamp and the server's clock.
+    /// Returns the wait time according to the creation timestamp and the API server's clock.
     fn stamped_wait(&self, now: Now) -> Span {
         let stamped = now.server.since(self.view.arrival);
         stamped.minus(STAMP_PRECISION)
     }
 
-    /// A list showed it first, so it had waited before, as long as its time stamp says.
+    /// Records how long a request that was discovered by a list had already waited, according to
+    /// its creation timestamp.
     pub(crate) fn waited_before(&mut self, now: Now) {
         self.waited_before = Some(self.stamped_wait(now));
     }
 
-    /// How long to sleep until it has waited `timeout`; zero when it has.
+    /// Returns how long to sleep before checking `timeout` again, or zero if it has elapsed.
     fn patience_left(&self, timeout: Span, now: Now) -> Span {
         let left = timeout.minus(self.waited(now));
         let own = now.tick.since(self.first_seen);

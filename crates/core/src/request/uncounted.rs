@@ -1,7 +1,8 @@
-//! Where a running holder will count that no limit names yet: it came past admission, or its gate was removed by
-//! hand.
+//! Predicts which limits will adopt a running holder that has no lease, because it bypassed
+//! admission or its gate was removed manually.
 //!
-//! This is only shown to people. `count_running.rs` decides what is done. Tested by `src/cli/why_tests.rs`.
+//! This is informational; `adopt.rs` makes the decision. Tested in
+//! `src/cli/query/explain/tests.rs`.
 
 use super::Request;
 use super::resolve::resolve;
@@ -10,24 +11,24 @@ use crate::limit::Limit;
 use crate::messages::Cause;
 use crate::queue::Context;
 
-/// Where a holder that no limit names will count.
+/// The limits that will count a holder that has no lease yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Uncounted {
-    /// Limits and locks that count it as soon as a controller has found it.
+    /// Limits and locks that will count the holder as soon as a controller observes it.
     pub soon: Vec<LimitKey>,
-    /// Why other limits never count it, as things are now.
+    /// Why the other limits will not count it, in their current state.
     pub never: Option<Cause>,
 }
 
 impl Request {
-    /// Which limits will count it, by what it asks for, and why others will not.
+    /// Returns the requested limits that will count this holder, and why the others will not.
     pub(crate) fn uncounted(&self, context: &Context) -> Uncounted {
         let resolved = resolve(&self.view, context);
         let mut never = resolved.shape.as_ref().err().cloned();
         let mut soon = Vec::new();
         for (key, amount) in resolved.into_demand() {
             let limit = context.limits.existing(&key);
-            // Nothing holds what was taken for a rate, and a limit that is Disabled counts no holders.
+            // Slots consumed for a rate are not held, and a `Disabled` limit counts no holders.
             if amount.is_rate() || limit.is_some_and(Limit::is_disabled) {
                 continue;
             }

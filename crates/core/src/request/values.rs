@@ -1,5 +1,4 @@
-//! The actions that a request returns, as plain values. The router carries them out in the order in which they are
-//! returned (`actions.rs`).
+//! The actions that a request returns. The ledger applies them in order (`ledger/actions.rs`).
 
 use std::collections::BTreeSet;
 
@@ -8,88 +7,90 @@ use crate::limit::NewLease;
 use crate::messages::Notice;
 use crate::queue::{Place, ShapeId};
 
-/// All actions that follow from one look at a request.
+/// The actions that result from reconciling a request once.
 pub(crate) type Actions = Vec<Action>;
 
-/// One thing to do.
+/// A change for the ledger to apply on behalf of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
-    /// Queue a lease on this limit.
+    /// Queues a lease on this limit.
     Take(LimitKey, NewLease),
-    /// Take back the lease that was queued there.
+    /// Cancels the lease queued on this limit.
     Cancel(LimitKey),
-    /// Its grant has ended: the lease that is queued or being written there is not to be written again.
+    /// Prevents a queued or in-flight lease on this limit from being written again, because its
+    /// grant is over.
     Void(LimitKey),
-    /// Remove the durable lease there.
+    /// Removes the durable lease on this limit.
     GiveBack(LimitKey, Release),
-    /// Keep only this much of the durable lease there.
+    /// Reduces the durable lease on this limit to the given amount.
     Shrink(LimitKey, Amount),
-    /// A live read of this limit, begun from now on, has to confirm that it is as the request relies on.
+    /// Requires a new live read of this limit to confirm the state that the request relies on.
     Confirm(LimitKey),
-    /// Like `Confirm`, but a live read that is already under way for this request is enough.
+    /// Like `ConfirmFresh`, but a live read already in flight for this request is sufficient.
     StillConfirm(LimitKey),
-    /// The status of this limit has to say that pods are let through uncounted.
+    /// Makes this limit's status record that pods are admitted without being counted.
     OpenUp(LimitKey),
-    /// What is known of this limit may be too old: read it.
+    /// Marks the cached version of this limit as possibly stale, so that it is read live.
     Doubt(LimitKey),
-    /// The lease there is removed at this time. The status has to say how much time is left.
+    /// Records when the lease on this limit will be removed, so that the status can report the
+    /// remaining time.
     SettleUntil(LimitKey, Tick),
-    /// Look at this limit again: the number of slots that are free for other requests has changed.
+    /// Enqueues this limit, because the capacity available to other requests has changed.
     Look(LimitKey),
 
-    /// The request has this place in the queues now.
+    /// Sets the request's queue state.
     Move(Place),
-    /// Its grant begins, so it leaves its queue. The pass that found room for it expects that.
+    /// Dequeues the request because its grant is starting, as the scheduling pass expects.
     Start(ShapeId),
-    /// It names these limits, and is looked at when one of them changes.
+    /// Sets the limits that the request references. It is reconciled when one of them changes.
     References(BTreeSet<LimitKey>),
 
-    /// Patch its pod or claim.
+    /// Patches the request's object.
     Patch(RequestAction),
-    /// Ask its program to give back the claim that it reuses, because a limit would not grant it now.
+    /// Recalls a pooled claim, because one of its limits would no longer grant it.
     AskBack,
-    /// Read its pod or claim live.
+    /// Reads the request's object live.
     Read,
-    /// Ask whether this node is out of service.
+    /// Checks whether this node is out of service.
     ReadNode(Name),
-    /// Pass this effect on to the caller.
+    /// Passes an effect through to the shell.
     Outside(Effect),
 
-    /// Its attempt was raised.
+    /// Reports that the attempt was raised.
     Aborted,
-    /// A recount need not wait for its attempt any more.
+    /// Tells recounts to stop waiting for this request's attempt to be raised.
     FreeRecount,
-    /// It was granted all that it asked for, after it had waited this long.
+    /// Reports that the request was granted after waiting this long.
     Granted(Span),
     Tell(Notice),
 
-    /// Look at it again at this time.
+    /// Reconciles the request again at this time.
     WakeAt(Tick),
-    /// Look at it again immediately.
+    /// Reconciles the request again immediately.
     Again,
-    /// Forget the request: nothing is left to do for it.
+    /// Drops the request, which needs no further work.
     Forget,
 }
 
-/// How a lease is removed.
+/// The parameters of a lease removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Release {
     pub(crate) ground: Ground,
-    /// The slots were used: on a limit with decay they come back with time only.
+    /// Whether the slots were used. On a limit with decay, used slots only refill over time.
     pub(crate) used: bool,
 }
 
-/// Why a lease may be removed.
+/// The justification for removing a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ground {
-    /// Its attempt was raised before its holder was told of the lease.
+    /// The attempt was raised before the holder was granted the lease.
     Void,
-    /// It was taken for a rate, which nothing holds.
+    /// The lease was for a rate, so nothing is held.
     Rate,
-    /// Its holder has provably ended.
+    /// The holder's termination is confirmed.
     Confirmed,
-    /// Its holder has ended without proof, and the time after which the limit frees such slots has passed.
+    /// The holder's termination is presumed, and the limit's settling time has elapsed.
     Presumed,
-    /// An operator asked for it.
+    /// An operator released the lease.
     Forced,
 }
