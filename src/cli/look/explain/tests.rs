@@ -108,7 +108,11 @@ fn every_cause_has_its_sentence() {
             "entry \"Small\": 'S' is not allowed",
         ),
         ("other/x", "LimitNotFound", "limit other/x does not exist"),
-        ("small", "Granting", "they are being granted"),
+        (
+            "small",
+            "Granting",
+            "slots are available and are being granted",
+        ),
     ] {
         let answer = explain_first(&objects, &[waiting("pod", 1, slots(asked))]);
         answer.says(answer.state, reason, sentence);
