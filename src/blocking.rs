@@ -1,15 +1,16 @@
-//! The former names of the SDK for blocking code, for programs that were written before [`Wait`]. Everything here is
-//! deprecated: each call goes to [`crate::client`] and blocks until that has answered. `Cargo.toml` has the feature
-//! `blocking` for this module.
+//! The deprecated blocking API of the SDK, for applications written before [`Wait`].
 //!
-//! | in place of | write |
+//! Each call delegates to [`crate::client`] and blocks until it completes. Requires the `blocking`
+//! feature.
+//!
+//! | Deprecated | Replacement |
 //! |---|---|
 //! | `sluice::blocking::Client` | [`sluice::client::Client`](crate::client::Client) and `use sluice::client::Wait as _` |
 //! | `Client::try_default()?`, `.acquire()?`, `.release()?` | the same with `.wait()?` |
 //! | `.run(\|slots\| ..)?` | `.run(async \|slots\| ..).wait()?` |
-//! | `.acquire_with(waiter)?` | `waiter.wait(call(&io_thread(), request.acquire()))??`, of the crate sluice-bridge |
+//! | `.acquire_with(waiter)?` | `waiter.wait(call(&io_thread(), request.acquire()))??`, from the sluice-bridge crate |
 //!
-//! Tested by the programs in `tests/earlier`, and in `tests/embedded.rs`.
+//! Tested by the programs in `tests/earlier` and by `tests/embedded.rs`.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::client::{
     RunError, TryAcquireError, Wait as _,
 };
 
-/// Requests slots and locks for this process.
+/// A blocking client that requests slots and locks for this process.
 #[derive(Clone, Debug)]
 pub struct Client(client::Client);
 
@@ -41,7 +42,7 @@ impl Client {
         client::Client::try_default().wait().map(Self)
     }
 
-    /// The async client that this client calls.
+    /// Returns the underlying async client.
     pub fn as_async(&self) -> &client::Client {
         &self.0
     }
@@ -62,9 +63,9 @@ impl Client {
     }
 }
 
-/// A request for slots and locks. It gets all of them together, or none.
+/// A request for slots and locks, granted all together or not at all.
 #[derive(Clone, Debug)]
-#[must_use = "nothing is asked for before acquire()"]
+#[must_use = "a request does nothing until you call acquire()"]
 pub struct Request(client::Request);
 
 /// Defines builder methods that call the method of the same name on [`client::Request`].
@@ -112,7 +113,8 @@ impl Request {
         self.0.try_acquire().wait().map(Slots)
     }
 
-    /// Acquires. While this thread waits, it runs the calls that other threads submit to the portal of `waiter`.
+    /// Acquires the slots. While blocked, this thread runs the calls that other threads submit to
+    /// the portal of `waiter`.
     pub fn acquire_with(self, waiter: Waiter) -> Result<Slots, AcquireError> {
         let acquired = waiter.wait(call(&io_thread(), self.0.acquire()));
         let acquired = acquired.map_err(|error| AcquireError::Unavailable(error.to_string()))?;
@@ -128,7 +130,7 @@ impl Request {
     }
 }
 
-/// Slots and locks. They are held until this guard is released or dropped, or until they are lost.
+/// A guard that holds slots and locks until it is released or dropped, or the slots are lost.
 #[derive(Debug)]
 #[must_use = "the slots are released when this is dropped"]
 pub struct Slots(client::Slots);

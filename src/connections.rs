@@ -1,6 +1,7 @@
-//! Accepts the connections of one port, and limits how many are open. Clients are not trusted: when there are too many
-//! connections, the oldest one is closed, so that a new client still gets its answer. Tested by
-//! `controller/http_server.rs`.
+//! A TCP accept loop with a connection limit.
+//!
+//! Clients are untrusted. At the limit the oldest connection is evicted, so a new client is always
+//! served. Tested in `controller/http_server.rs`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::debug;
 
-/// Maximum number of connections that are open at the same time. A further connection closes the oldest one.
+/// Maximum number of open connections. Accepting another closes the oldest.
 pub(crate) const CONNECTIONS_MAX: usize = 64;
-/// Pause after a connection could not be accepted: the process may have no file descriptor left.
+/// Delay after a failed accept; the process may be out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts connections until this future is dropped. That also closes the open connections.
+/// Accepts connections until this future is dropped, which also closes all open connections.
 pub(crate) async fn accept<C>(listener: TcpListener, serve: impl Fn(TcpStream) -> C)
 where
     C: Future<Output = ()> + Send + 'static,
@@ -34,13 +35,13 @@ where
     }
 }
 
-/// Waits for the next connection. An attempt that fails is repeated after a pause.
+/// Waits for the next connection, retrying failed accepts after a delay.
 pub(crate) async fn next(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => return stream,
             Err(error) => {
-                debug!(%error, "a connection was not accepted");
+                debug!(%error, "failed to accept connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

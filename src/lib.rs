@@ -30,7 +30,7 @@
 #[cfg(feature = "blocking")]
 #[deprecated(note = "use `sluice::client` with `use sluice::client::Wait as _`, and `.wait()`")]
 pub mod blocking;
-/// The former name of the crate sluice-bridge.
+/// Deprecated re-export of the sluice-bridge crate.
 #[cfg(feature = "blocking")]
 #[deprecated(note = "use the crate sluice-bridge")]
 pub mod bridge {
@@ -70,7 +70,8 @@ use sluice_client::{apiserver, backoff, convert};
 #[doc = include_str!("../docs/sdk.md")]
 struct SdkDocument;
 
-/// Checks that programs for earlier versions still compile unchanged. Each stored file is one documentation test.
+/// Checks that programs written for earlier versions still compile unchanged. Each file is one
+/// doctest.
 #[cfg(all(doctest, feature = "client", feature = "blocking"))]
 mod earlier {
     macro_rules! programs {

@@ -1,9 +1,9 @@
-//! Binds the addresses that the controller serves. Tested below.
+//! Dual-stack TCP listeners for the controller's endpoints.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
-/// Binds an address. `[::]` accepts IPv4 too. On a machine without IPv6, `0.0.0.0` is bound instead of `[::]`.
+/// Binds an address. `[::]` also accepts IPv4, and falls back to `0.0.0.0` on a host without IPv6.
 pub(crate) fn listen(at: SocketAddr) -> std::io::Result<TcpListener> {
     let listener = bind(at, TcpListener::bind)?;
     listener.set_nonblocking(true)?;
@@ -25,7 +25,7 @@ mod tests {
 
     use super::*;
 
-    /// Binds as on a machine without IPv6 on which port 1 is in use.
+    /// Simulates binding on a host without IPv6 where port 1 is in use.
     fn without_ipv6(at: SocketAddr) -> std::io::Result<SocketAddr> {
         match at.port() {
             1 => Err(ErrorKind::AddrInUse.into()),

@@ -1,4 +1,4 @@
-//! The `sluice` binary: parses its arguments and calls the library.
+//! Entry point of the `sluice` binary.
 
 use std::process::ExitCode;
 

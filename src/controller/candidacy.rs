@@ -1,8 +1,8 @@
-//! The controller's part in the leader election: it reads and writes the Lease through the transport, and shows the rest of
-//! the controller its mandate (the right to write).
+//! Connects the controller to [`crate::election`]: accesses the Lease through the transport and
+//! publishes the mandate (the permission to write).
 //!
-//! `election` decides whether and when this controller leads. A controller without election leads immediately, in the
-//! lowest epoch in which it can write every status.
+//! With leader election disabled, the controller leads immediately, in the lowest epoch that lets
+//! it write every status.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::election::{
 };
 use crate::ledger::{Epoch, Name};
 
-/// Reads and writes one Lease through the transport.
+/// A [`LeaseStore`] backed by the transport.
 struct Store {
     transport: Shared,
     at: Address,
@@ -31,7 +31,7 @@ struct Store {
 
 fn lease_failure(failure: Failure) -> LeaseFailure {
     match failure {
-        // A Lease that is gone has changed as well.
+        // A deleted Lease counts as a concurrent change.
         Failure::Conflict(message) | Failure::NotFound(message) => LeaseFailure::Conflict(message),
         other => LeaseFailure::Failed(other.to_string()),
     }
@@ -67,18 +67,18 @@ impl LeaseStore for Store {
     }
 }
 
-/// A controller that stands for election.
+/// This controller's participation in the leader election.
 pub(super) struct Candidacy {
-    /// Its right to write, while it leads.
+    /// The permission to write, present while this controller is the leader.
     pub(super) mandate: MandateSeen,
-    /// The election task, which returns why the candidacy ended. It runs separately from the driver, so that a long pass of
-    /// the ledger does not delay the renewal of the Lease.
+    /// The election task, which returns why the candidacy ended. It runs separately from the driver
+    /// so that a long pass cannot delay Lease renewal.
     standing: JoinSet<Loss>,
     leave: watch::Sender<bool>,
 }
 
 impl Candidacy {
-    /// Starts to stand for election. The controller does not lead before `warm` is true.
+    /// Joins the election. The controller does not become leader until `warm` is true.
     pub(super) fn begin(
         election: &Election,
         process: &str,
@@ -115,20 +115,24 @@ impl Candidacy {
         }
     }
 
-    /// Waits until the candidacy ends, and returns why. `None` means that the election task itself failed.
+    /// Waits for the candidacy to end and returns the reason, or `None` if the election task
+    /// failed.
     pub(super) async fn ended(&mut self) -> Option<Loss> {
         self.standing.join_next().await?.ok()
     }
 
-    /// Leaves the election and releases the Lease, so that the next leader does not wait until the Lease expires.
+    /// Leaves the election and releases the Lease, so the next leader does not have to wait for it
+    /// to expire.
     pub(super) async fn leave(&mut self) {
         self.leave.send_replace(true);
         self.ended().await;
     }
 }
 
-/// Creates an event on the Lease when this controller begins to lead, and when its term is raised. A term is raised when
-/// the Lease was deleted, or when a status showed a later term.
+/// Emits an event on the Lease when this controller becomes leader, and whenever its term is
+/// raised.
+///
+/// The term is raised after the Lease is deleted or a status with a later term is observed.
 pub(super) async fn announce(
     transport: Shared,
     at: Address,
@@ -136,10 +140,10 @@ pub(super) async fn announce(
     mut terms: Receiver<Epoch>,
     lane: EventLane,
 ) {
-    let mut told = ("LeaderElected", "leads");
+    let mut told = ("LeaderElected", "became the leader");
     while let Some(Epoch(epoch)) = terms.recv().await {
-        let (reason, how) = std::mem::replace(&mut told, ("TermRaised", "goes on leading"));
-        // Without its uid, `kubectl describe` would not find the event.
+        let (reason, how) = std::mem::replace(&mut told, ("TermRaised", "remains the leader"));
+        // `kubectl describe` only finds the event if it carries the Lease's uid.
         let Ok(Some(lease)) = transport.get_lease(&at).await else {
             continue;
         };
@@ -154,7 +158,7 @@ pub(super) async fn announce(
     }
 }
 
-/// The Lease of an election.
+/// Returns the address of the election Lease.
 pub(super) fn address(election: &Election) -> Address {
     Address {
         kind: Kind::Lease,
@@ -163,7 +167,7 @@ pub(super) fn address(election: &Election) -> Address {
     }
 }
 
-/// Waits for the end of a candidacy. Without a candidacy, this never returns.
+/// Waits for the candidacy to end. Never completes if there is none.
 pub(super) async fn ended(candidacy: &mut Option<Candidacy>) -> Option<Loss> {
     match candidacy {
         Some(candidacy) => candidacy.ended().await,

@@ -1,7 +1,9 @@
-//! Checks whether the CRDs on the server are as new as this controller. If they are older, the API server drops or refuses
-//! some fields that this version writes. The controller then says so in its log and in the condition `Unguarded` of every
-//! limit. It does not change the CRDs. Tested on the real control plane (`tests/it/recovery/crds.rs`). The comparison
-//! itself is in `api/served.rs`.
+//! Detects installed CRDs that are older than this controller.
+//!
+//! With outdated CRDs, the API server drops or rejects some of the fields that this version writes.
+//! The controller reports this in its log and in the `Unguarded` condition of every limit, but
+//! never modifies the CRDs. The comparison itself is in `crates/api/src/served.rs`. Tested by
+//! `tests/it/recovery/crds.rs`.
 
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
@@ -11,16 +13,16 @@ use super::intake::Intake;
 use super::kube_transport::Shared;
 use crate::ledger::Command;
 
-/// Checks the CRDs from time to time, and tells the ledger which fields are missing.
+/// Checks the CRDs periodically and reports missing fields to the ledger.
 pub(super) async fn look(transport: Shared, news: mpsc::Sender<Intake>) {
     let mut told = String::new();
     loop {
         match transport.crds_lacking().await {
             Ok(lacking) if lacking != told => {
                 if lacking.is_empty() {
-                    info!("the CRDs are as new as this controller again");
+                    info!("the CRDs are up to date again");
                 } else {
-                    warn!(%lacking, "the CRDs are older than this controller: apply those of this version");
+                    warn!(%lacking, "the CRDs are older than this controller; apply the CRDs for this version");
                 }
                 let command = Command::CrdsSeen {
                     lacking: lacking.as_str().into(),
@@ -31,7 +33,7 @@ pub(super) async fn look(transport: Shared, news: mpsc::Sender<Intake>) {
                 told = lacking;
             }
             Ok(_) => {}
-            Err(failure) => debug!(%failure, "the fields of the CRDs cannot be read"),
+            Err(failure) => debug!(%failure, "failed to read CRD schemas"),
         }
         tokio::time::sleep(if told.is_empty() {
             CRD_CHECK_EVERY

@@ -78,8 +78,8 @@ impl Driver {
             if batch.is_empty() {
                 self.ledger.handle(now, Command::Tick);
             }
-            for news in batch.drain(..) {
-                self.take(now, news);
+            for message in batch.drain(..) {
+                self.take(now, message);
             }
             self.lead(now);
             while let Some(effect) = self.ledger.poll_effect() {
@@ -113,8 +113,8 @@ impl Driver {
         mandate.is_none_or(|mandate| mandate.left().is_some())
     }
 
-    fn take(&mut self, now: Now, news: Intake) {
-        match news {
+    fn take(&mut self, now: Now, message: Intake) {
+        match message {
             Intake::Happened(command) => {
                 trace!(tick = now.tick.0, ?command, "received command");
                 faults::hang_at(&command);

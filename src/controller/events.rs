@@ -1,5 +1,7 @@
-//! Sends Kubernetes events for people to read. Events have a queue of their own, so that they never delay a grant. When the
-//! queue is full, further events are dropped and counted. An event that got no answer is sent again a few times.
+//! Best-effort delivery of Kubernetes events.
+//!
+//! Events use a dedicated queue so that they never delay a grant. When the queue is full, new
+//! events are dropped and counted. An event that gets no response is retried a few times.
 
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::debug;
@@ -10,21 +12,21 @@ use super::metrics::Metrics;
 use super::transport::{Failure, NewEvent, Regarding};
 use crate::ledger::{About, Event};
 
-/// The sending end of the queue of events.
+/// The sending half of the event queue.
 #[derive(Clone)]
 pub(super) struct EventLane {
     waiting: Sender<NewEvent>,
     metrics: Metrics,
 }
 
-/// Creates the queue of events. The receiver is for [`send`].
+/// Creates the event queue. Pass the receiver to [`send`].
 pub(super) fn lane(metrics: Metrics) -> (EventLane, Receiver<NewEvent>) {
     let (waiting, receiver) = channel(EVENTS_MAX);
     (EventLane { waiting, metrics }, receiver)
 }
 
 impl EventLane {
-    /// Adds an event of the ledger to the queue, if there is room.
+    /// Enqueues an event from the ledger, or drops it if the queue is full.
     pub(super) fn offer(&self, event: &Event) {
         let (namespace, regarding) = match &event.about {
             About::Request {
@@ -51,7 +53,7 @@ impl EventLane {
         self.offer_new(event);
     }
 
-    /// Adds an event to the queue, if there is room.
+    /// Enqueues an event, or drops it if the queue is full.
     pub(super) fn offer_new(&self, event: NewEvent) {
         if self.waiting.try_send(event).is_err() {
             self.metrics.dropped_event();
@@ -59,7 +61,7 @@ impl EventLane {
     }
 }
 
-/// Sends the events in the queue one by one, until the queue is closed.
+/// Sends queued events one at a time until the queue is closed.
 pub(super) async fn send(transport: Shared, mut waiting: Receiver<NewEvent>, metrics: Metrics) {
     while let Some(event) = waiting.recv().await {
         let mut answer = transport.create_event(&event).await;
@@ -72,7 +74,7 @@ pub(super) async fn send(transport: Shared, mut waiting: Receiver<NewEvent>, met
         }
         metrics.wrote("event", &answer);
         if let Err(failure) = answer {
-            debug!(reason = event.reason, %failure, "an event was not taken");
+            debug!(reason = event.reason, %failure, "failed to create event");
         }
     }
 }

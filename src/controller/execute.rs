@@ -106,7 +106,7 @@ impl Executor {
         });
     }
 
-    /// Waits for all started effects to complete. The caller must not start any more.
+    /// Waits for all started effects to complete. The caller must not start new ones.
     pub(super) async fn drain(&mut self) {
         while self.tasks.join_next().await.is_some() {}
     }

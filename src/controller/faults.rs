@@ -1,7 +1,7 @@
-//! Injects faults for tests, as environment variables say: the process crashes, answers are lost, status writes meet
-//! conflicts, the driver hangs, or the server's clock seems to be ahead.
+//! Fault injection for tests: crashes, lost responses, status conflicts, a hung driver and server
+//! clock skew.
 //!
-//! Only debug builds read these variables.
+//! Faults are configured by environment variables, which only debug builds read.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,18 +13,18 @@ use super::kube_transport::Shared;
 use super::transport::Failure;
 use crate::ledger::Command;
 
-/// Abort the process right after this many writes have been applied.
+/// Aborts the process immediately after this many writes have been applied.
 const CRASH_AFTER_WRITES: &str = "SLUICE_FAULT_CRASH_AFTER_WRITES";
-/// Lose the answer of every Nth write that was applied.
+/// Drops the response to every Nth applied write.
 const LOSE_ANSWERS: &str = "SLUICE_FAULT_LOSE_ANSWERS";
-/// Answer every Nth status write with a conflict, without sending it.
+/// Fails every Nth status write with a conflict, without sending it.
 const CONFLICTS: &str = "SLUICE_FAULT_CONFLICTS";
-/// Hang the driver, in a loop that blocks its thread, when a watch shows it a pod of this name.
+/// Blocks the driver's thread forever when a watch delivers a pod with this name.
 const HANG_AT: &str = "SLUICE_FAULT_HANG_AT";
-/// Show the server's clock so many seconds ahead.
+/// Shifts the server's clock forward by this many seconds.
 const CLOCK_AHEAD_SECONDS: &str = "SLUICE_FAULT_CLOCK_AHEAD_SECONDS";
 
-/// Never returns if a watch has shown the pod that [`HANG_AT`] names.
+/// Blocks forever if `command` is a watch event for the pod named by [`HANG_AT`].
 pub(super) fn hang_at(command: &Command) {
     static NAME: LazyLock<Option<String>> = LazyLock::new(|| std::env::var(HANG_AT).ok());
     if !cfg!(debug_assertions) {
@@ -37,7 +37,7 @@ pub(super) fn hang_at(command: &Command) {
     }
 }
 
-/// Wraps a transport, so that it has the faults that the environment asks for.
+/// Wraps a transport with the faults configured in the environment.
 pub(super) fn faulty(transport: Shared) -> Shared {
     if !cfg!(debug_assertions) {
         return transport;
@@ -82,14 +82,14 @@ struct Faulty {
 }
 
 impl Faulty {
-    /// Counts a status write, and returns whether this one gets a conflict instead of being sent.
+    /// Counts a status write and returns whether to fail it with a conflict.
     fn conflicts_now(&self) -> bool {
         let count = self.statuses.fetch_add(1, Ordering::SeqCst) + 1;
         self.conflicts
             .is_some_and(|every| count.is_multiple_of(every))
     }
 
-    /// Counts a write that was applied. If a fault is due, it ends the process or loses the answer.
+    /// Counts an applied write, then aborts the process or drops the response if a fault is due.
     fn applied<T>(&self, answer: Result<T, Failure>) -> Result<T, Failure> {
         let answer = answer?;
         let count = self.writes.fetch_add(1, Ordering::SeqCst) + 1;
@@ -98,7 +98,7 @@ impl Faulty {
         }
         match self.lose {
             Some(every) if count.is_multiple_of(every) => {
-                let why = "the answer was lost on purpose";
+                let why = "injected fault: response dropped";
                 Err(Failure::Unknown(why.to_owned()))
             }
             _ => Ok(answer),
@@ -120,7 +120,7 @@ impl Interceptor for Faulty {
             // Nothing depends on events.
             Write::Event => request.await,
             Write::Status if self.conflicts_now() => {
-                Err(Failure::Conflict("a conflict on purpose".to_owned()))
+                Err(Failure::Conflict("injected fault: conflict".to_owned()))
             }
             Write::Child | Write::Status | Write::Patch => self.applied(request.await),
         }

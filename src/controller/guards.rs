@@ -1,7 +1,9 @@
-//! Checks whether the admission policies of the release are in force. While one is missing, pods may run without their
-//! slots, and people may edit the controller's records. The controller then says so in its log and in the condition
-//! `Unguarded` of every limit, and `sweep` looks more often for pods that admission missed. This file changes nothing on
-//! the server. Tested below and on the real control plane (`tests/it/scenarios/unguarded.rs`).
+//! Read-only check that the release's admission policies are enforced.
+//!
+//! While a policy is missing, pods may run without their slots and users can edit the controller's
+//! records. The controller reports this in its log and in the `Unguarded` condition of every limit,
+//! and `sweep` runs more often to find pods that admission missed. Tested by
+//! `tests/it/scenarios/unguarded.rs`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,11 +22,12 @@ use super::transport::{Failure, Kind, Object};
 use super::wire::failure;
 use crate::ledger::{Command, Name};
 
-/// How long after startup missing policies are not logged as a warning: an install creates them after the Deployment.
+/// Grace period after startup during which missing policies cause no warning: an install creates
+/// them after the Deployment.
 const INSTALL_GRACE: Duration = Duration::from_secs(10);
 
-/// Checks from time to time whether these policies are in force, and tells the ledger. `open` is true while a policy is
-/// missing.
+/// Checks the `expected` policies periodically and reports missing ones to the ledger. Sets
+/// `unguarded` while any is missing.
 pub(super) async fn look(
     transport: Shared,
     expected: Vec<Name>,
@@ -60,7 +63,7 @@ pub(super) async fn look(
             }
             Err(failure) if seen => {
                 seen = false;
-                warn!(%failure, "the admission policies cannot be read, so their removal would go unnoticed");
+                warn!(%failure, "failed to read admission policies; their removal will not be detected");
             }
             Err(_) => {}
         }
@@ -70,23 +73,23 @@ pub(super) async fn look(
 
 fn say(missing: &str) {
     if missing.is_empty() {
-        info!("all admission policies are in force again");
+        info!("all admission policies are enforced again");
     } else {
         warn!(
             %missing,
-            "admission policies are not in force: pods may run without their slots; install or upgrade the chart"
+            "admission policies are not enforced, so pods may run without their slots; install or upgrade the chart"
         );
     }
 }
 
-/// Names of the expected policies that were not found, separated by commas.
+/// Returns a comma-separated list of the expected policies that were not found.
 fn missing(expected: &[Name], found: &[Object]) -> String {
     let is_there = |name: &Name| found.iter().any(|it| *it == Object::Policy(name.clone()));
     let missing = expected.iter().filter(|name| !is_there(name));
     missing.map(Name::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Reads which admission policies are in force. The answer comes from the server's cache, because the controller asks every
+/// Lists the enforced admission policies. Reads from the API server's cache because this runs every
 /// few seconds.
 pub(super) async fn in_force(client: &kube::Client) -> Result<Vec<Object>, Failure> {
     let params = ListParams::default().match_any();
@@ -113,8 +116,10 @@ pub(super) async fn in_force(client: &kube::Client) -> Result<Vec<Object>, Failu
     Ok(found)
 }
 
-/// The policy that a binding puts fully in force. `None` if the binding covers only some of the objects that the policy
-/// matches, has parameters, or only warns or audits instead of refusing.
+/// Returns the name of the policy that `binding` fully enforces.
+///
+/// Returns `None` if the binding narrows the policy's match, has parameters, or only warns or
+/// audits instead of denying.
 fn applied(binding: &Value) -> Option<&str> {
     let at = |pointer: &str| binding.pointer(pointer);
     let actions = at("/spec/validationActions").and_then(Value::as_array);

@@ -1,9 +1,12 @@
-//! Two small endpoints: metrics, and health. `/healthz` says "ok" while the driver completes passes, `/readyz` once
-//! all watches have listed. Each port serves its own paths and no others.
+//! HTTP endpoints for metrics and health probes.
 //!
-//! Each port has a thread with a runtime of its own, so that `/healthz` can report a driver that blocks its thread. Clients
-//! are not trusted: the number of connections, the size of headers and the time to send them are limited, and a probe gets
-//! its answer even during a flood of connections. Tested below and by `tests/it/faults/hung.rs`.
+//! `/healthz` succeeds while the driver keeps completing passes, and `/readyz` once all watches
+//! have completed their initial list. Each port serves only its own paths.
+//!
+//! Each port has a dedicated thread and runtime, so `/healthz` can report a driver that is blocking
+//! its thread. Clients are untrusted: the connection count, header size and header read time are
+//! limited, and probes are served even during a connection flood. Tested by
+//! `tests/it/faults/hung.rs`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,14 +25,14 @@ use crate::connections::accept;
 use crate::election::Heartbeat;
 use crate::listen::listen;
 
-/// Media type of what `/metrics` answers.
+/// Content type of `/metrics` responses.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// Bytes that a connection may buffer.
+/// Maximum buffer size per connection.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
-/// How long a client may take to send its request.
+/// Timeout for reading a request's headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a port serves.
+/// The set of paths served on a port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Endpoint {
     /// `/metrics`.
@@ -39,7 +42,7 @@ pub(super) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Its name in messages.
+    /// Returns the name used in messages.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Metrics => "metrics",
@@ -48,7 +51,7 @@ impl Endpoint {
     }
 }
 
-/// What the endpoints answer from.
+/// State from which the endpoints build their responses.
 #[derive(Clone)]
 pub(super) struct Answers {
     pub(super) metrics: Metrics,
@@ -58,20 +61,20 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Why the probe at this path fails, if it does.
+    /// Returns why the probe at `path` fails, or `None` if it succeeds.
     fn trouble(&self, path: &str) -> Option<String> {
         let is_ready = |ready: &watch::Receiver<bool>| *ready.borrow();
         match path {
             "/healthz" if !self.heartbeat.is_fresh() => Some(format!(
-                "the driver is hung: its last pass was complete {} s ago; restart this controller, and keep its log\n",
+                "the driver is hung: its last pass completed {} s ago; save this controller's log and restart it\n",
                 self.heartbeat.age().as_secs()
             )),
             "/readyz" if !is_ready(&self.ready) => Some(
-                "not all watches have listed yet; are the CRDs installed and the roles bound?\n"
+                "the watches have not completed their initial sync; check that the CRDs are installed and the roles are bound\n"
                     .to_owned(),
             ),
             "/readyz" if !self.also_ready.as_ref().is_none_or(is_ready) => Some(
-                "API servers do not know the certificate of the webhook yet; the log says more if this lasts\n"
+                "API servers do not trust the webhook certificate yet; check the log if this persists\n"
                     .to_owned(),
             ),
             _ => None,
@@ -79,12 +82,12 @@ impl Answers {
     }
 }
 
-/// Keeps the thread that serves one address running. Dropping this value ends the thread.
+/// Handle to a server thread. Dropping it stops the thread.
 pub(super) struct Served {
     _open: oneshot::Sender<()>,
 }
 
-/// Binds an address, and serves it from a thread of its own.
+/// Binds an address and serves it on a dedicated thread.
 pub(super) fn serve(what: Endpoint, at: SocketAddr, answers: Answers) -> std::io::Result<Served> {
     let listener = listen(at)?;
     info!(address = %listener.local_addr()?, "serving {}", what.name());
@@ -112,7 +115,7 @@ async fn serve_all(listener: std::net::TcpListener, what: Endpoint, answers: Ans
         Ok(listener) => {
             accept(listener, |stream| connection(stream, what, answers.clone())).await;
         }
-        Err(error) => error!(%error, "an address that was bound cannot be served"),
+        Err(error) => error!(%error, "failed to serve on the bound address"),
     }
 }
 
@@ -129,7 +132,7 @@ async fn connection(stream: TcpStream, what: Endpoint, answers: Answers) {
         .serve_connection(TokioIo::new(stream), service)
         .await
     {
-        debug!(%error, "a connection ended");
+        debug!(%error, "connection closed with an error");
     }
 }
 
@@ -167,7 +170,7 @@ mod tests {
     use super::*;
     use crate::connections::CONNECTIONS_MAX;
 
-    /// Ten times as many silent connections as one port keeps open.
+    /// Number of idle connections to open: ten times the per-port limit.
     const FLOOD: usize = 10 * CONNECTIONS_MAX;
 
     fn begin(what: Endpoint) -> (SocketAddr, Served) {
@@ -202,7 +205,7 @@ mod tests {
         let (address, _served) = begin(Endpoint::Health);
         let mut silent: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
         assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
-        // The oldest connections were closed long before their time to send a request was over.
+        // The oldest connections were evicted well before their header timeout.
         let begun = std::time::Instant::now();
         for stream in silent.iter_mut().take(FLOOD - CONNECTIONS_MAX) {
             let closed = stream.read(&mut [0]);
@@ -226,7 +229,7 @@ mod tests {
         let (address, _served) = begin(Endpoint::Health);
         let mut stream = connect(address);
         let long = "x".repeat(2 * BUFFER_BYTES_MAX);
-        // The server may close the connection while the rest is on its way.
+        // The server may close the connection before the whole request is written.
         let _ = write!(stream, "GET /healthz HTTP/1.1\r\nX-Long: {long}\r\n\r\n");
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer);

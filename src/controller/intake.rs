@@ -1,6 +1,8 @@
-//! Turns what watches show into commands for the ledger. Each kind in each served namespace has a task of its own, and
-//! nothing is cached here. At the end of a list, a command says that the list is complete. An object that cannot be parsed
-//! is logged and left out, and the watch goes on.
+//! Converts watch events into ledger commands.
+//!
+//! One task runs per kind and served namespace, and no objects are cached. The end of each list
+//! produces a command that marks it complete. An object that fails to parse is logged and skipped
+//! without stopping the watch.
 
 use std::collections::BTreeSet;
 
@@ -16,17 +18,18 @@ use super::transport::{Kind, Object, Watched};
 use super::wire::limit_kind;
 use crate::ledger::{Command, HolderKind, LimitObject, Name, Uid};
 
-/// A message to the driver: a command, or the news that a first list is complete.
+/// A message to the driver.
 #[derive(Debug)]
 pub(super) enum Intake {
     /// A command for the ledger.
     Happened(Command),
-    /// The first list of one watch is complete.
+    /// One watch has completed its initial list.
     FirstList,
 }
 
-/// Watches one kind in one namespace, or in all, until its receiver is gone. From time to time it starts again with a full
-/// list, to find changes whose events were lost (watch caches have lost some).
+/// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped.
+///
+/// Relists periodically to recover from lost events, which watch caches have been known to cause.
 pub(super) async fn watch(
     transport: Shared,
     kind: Kind,
@@ -36,7 +39,7 @@ pub(super) async fn watch(
 ) {
     let mut first = true;
     while !news.is_closed() {
-        // The time is random, so that replicas that started together do not always list at the same time.
+        // Jitter keeps replicas that started together from relisting at the same time.
         let relist_at = Instant::now() + RELIST_EVERY.mul_f64(0.75 + fastrand::f64() / 2.0);
         let mut events = transport.watch(kind, scope.as_ref());
         let mut listing = Some(Listing::default());
@@ -62,8 +65,8 @@ pub(super) async fn watch(
                 Watched::Gone(object) => gone(object),
                 Watched::Broken(why) => {
                     metrics.watch_failed(kind.word());
-                    warn!(?kind, %why, "a watch brought an error");
-                    // A controller without the right to see Jobs still serves pods and claims.
+                    warn!(?kind, %why, "watch reported an error");
+                    // A controller without permission to list Jobs still serves pods and claims.
                     if kind == Kind::Job && std::mem::take(&mut first) {
                         let _ = news.send(Intake::FirstList).await;
                     }
@@ -83,7 +86,7 @@ pub(super) async fn watch(
     }
 }
 
-/// What a list has brought so far.
+/// The objects received so far in a list.
 #[derive(Default)]
 struct Listing {
     limits: Vec<LimitObject>,

@@ -1,6 +1,7 @@
-//! A transport whose writes go through an interceptor. Reads, watches and requests about the Lease are not intercepted.
+//! Transport middleware that passes writes through an [`Interceptor`].
 //!
-//! Decides nothing. The interceptors are in `leader_only` and `faults`, and are tested there.
+//! Reads, watches and Lease requests are not intercepted. The interceptors are in `leader_only` and
+//! `faults`.
 
 use std::future::Future;
 
@@ -15,29 +16,29 @@ use super::transport::{
 use crate::election::{LeaseNews, LeaseObject, Record};
 use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, Uid};
 
-/// What a write is about.
+/// The kind of an intercepted write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Write {
     /// A derived limit.
     Child,
     /// A status.
     Status,
-    /// Any patch, or the deletion of a claim.
+    /// Any patch, or a claim deletion.
     Patch,
     /// An event.
     Event,
 }
 
-/// Decides whether a write is sent, and what is answered.
+/// A hook that can delay or suppress a write, or replace its response.
 pub(super) trait Interceptor: Send + Sync + 'static {
-    /// Decides whether to send the request. Returns the server's answer, or another one.
+    /// Runs `request` or skips it, and returns the server's response or a substitute.
     fn intercept<T: Send>(
         &self,
         what: Write,
         request: impl Future<Output = Result<T, Failure>> + Send,
     ) -> impl Future<Output = Result<T, Failure>> + Send;
 
-    /// The time that the server's clock seems to show, in microseconds.
+    /// Adjusts a reading of the server's clock, in microseconds.
     fn clock(&self, micros: u64) -> u64 {
         micros
     }

@@ -1,7 +1,7 @@
-//! [`Transport`] over a real API server.
+//! The [`Transport`] implementation for a real API server.
 //!
-//! One request for each call: the client's own retries are off (`client::connect`), every call has a
-//! time limit, and what an answer means is decided in one place ([`Failure`] from status codes).
+//! Requests are never retried: the client's retry layer is disabled in `client::connect`. Every
+//! call has a timeout, and status codes are mapped to [`Failure`] in one place.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,10 +41,10 @@ mod jobs;
 
 use jobs::Priorities;
 
-/// Longest a single request may take.
+/// Timeout for a single request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A real API server.
+/// A transport that connects to a real API server.
 #[derive(Clone)]
 pub struct KubeTransport {
     client: Client,
@@ -55,7 +55,7 @@ pub struct KubeTransport {
 }
 
 impl KubeTransport {
-    /// Uses this client, which must not retry requests by itself.
+    /// Creates a transport. `client` must not retry requests automatically.
     pub fn new(client: Client, clock: ServerClock, priority_max: Option<i32>) -> Self {
         Self {
             client,
@@ -66,7 +66,8 @@ impl KubeTransport {
         }
     }
 
-    /// Sends one request. If the server is overloaded, this returns only after the pause that the server asks for.
+    /// Sends one request. If the server is overloaded, waits for its `Retry-After` delay before
+    /// returning.
     async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
         &self,
         method: Method,
@@ -96,7 +97,7 @@ impl KubeTransport {
         answer
     }
 
-    /// A call that answers with an object of this kind.
+    /// Sends a request and parses the response as an object of `kind`.
     async fn object<B: Serialize + ?Sized>(
         &self,
         kind: Kind,
@@ -132,7 +133,7 @@ impl KubeTransport {
         })
     }
 
-    /// Deletes exactly this version of an object.
+    /// Deletes an object, with its uid and version as preconditions.
     async fn delete(&self, at: &Address, uid: &Uid, version: Version) -> Result<(), Failure> {
         let options = json!({
             "apiVersion": "v1",
@@ -144,7 +145,8 @@ impl KubeTransport {
         Ok(())
     }
 
-    /// One page of the metadata of all objects of a kind, with or without our label, and the token of the next page.
+    /// Returns one page of metadata for all objects of `kind`, managed or not, and the continue
+    /// token.
     async fn page(
         &self,
         kind: Kind,
@@ -267,7 +269,7 @@ impl Transport for KubeTransport {
                 let events = lists::watch_newest(own.api(kind, None), Config::default());
                 watched(events, |object| Ok(wire::namespace(object)))
             }
-            // Nodes and policies are read when they are needed. The Lease has a watch of its own.
+            // Nodes and policies are read on demand, and the Lease has a separate watch.
             Kind::Node | Kind::Policy | Kind::Lease => futures::stream::pending().boxed(),
         })
     }
@@ -425,10 +427,10 @@ impl Transport for KubeTransport {
     }
 }
 
-/// The label of the pods and Jobs that are watched.
+/// Returns the label selector for watched pods and Jobs.
 fn managed() -> String {
     format!("{}={}", names::MANAGED, names::MANAGED_VALUE)
 }
 
-/// A transport that many tasks share.
+/// A transport shared between tasks.
 pub(super) type Shared = Arc<dyn Transport>;

@@ -1,8 +1,8 @@
-//! Limits how many requests of one sort are in flight, in total and for each namespace.
+//! A bulkhead that limits in-flight requests of one class, both in total and per namespace.
 //!
-//! An admission webhook may serve a single namespace. While it hangs, each write in that namespace takes until the request
-//! times out. If such writes could fill the whole lane, they would delay all other namespaces. Decides nothing about slots.
-//! Tested below and by `tests/it/faults/webhook.rs`.
+//! An admission webhook can be scoped to one namespace. While it hangs, every write in that
+//! namespace blocks until it times out. Without a per-namespace limit, those writes could take all
+//! permits and starve other namespaces. Tested by `tests/it/faults/webhook.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,23 +12,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::config::NAMESPACE_SHARE;
 use crate::ledger::Name;
 
-/// Requests of one sort.
+/// The concurrency limit for one class of requests.
 pub(super) struct Lane {
     all: Arc<Semaphore>,
-    /// Maximum number of requests in flight for one namespace.
+    /// Maximum number of in-flight requests per namespace.
     share: usize,
     namespaces: BTreeMap<Name, Arc<Semaphore>>,
 }
 
-/// A request's place in a lane.
+/// The semaphores that a request must acquire before it is sent.
 pub(super) struct Turn {
-    /// The place in its own namespace comes first, so that a request that waits for it takes no place from other
-    /// namespaces.
+    /// The namespace's semaphore comes first, so a request waiting for it holds no global permit.
     places: Vec<Arc<Semaphore>>,
 }
 
 impl Lane {
-    /// Creates a lane for `width` requests in flight.
+    /// Creates a limiter that allows `capacity` requests in flight.
     pub(super) fn new(width: usize) -> Self {
         Self {
             all: Arc::new(Semaphore::new(width)),
@@ -37,17 +36,17 @@ impl Lane {
         }
     }
 
-    /// A place for a request that no webhook can delay.
+    /// Returns a permit for a request that no webhook can delay, subject only to the global limit.
     pub(super) fn anywhere(&self) -> Turn {
         Turn {
             places: vec![Arc::clone(&self.all)],
         }
     }
 
-    /// A place for a write in a namespace.
+    /// Returns a permit for a write in `namespace`.
     pub(super) fn in_namespace(&mut self, namespace: &Name) -> Turn {
         if !self.namespaces.contains_key(namespace) {
-            // Forgets the namespaces without requests in flight, so that the map does not grow without end.
+            // Evict idle namespaces to keep the map bounded.
             self.namespaces
                 .retain(|_, share| Arc::strong_count(share) > 1);
         }
@@ -62,7 +61,7 @@ impl Lane {
 }
 
 impl Turn {
-    /// Waits until the request may be sent. The request counts as in flight until the result is dropped.
+    /// Waits until the request can be sent. It counts as in flight until the result is dropped.
     pub(super) async fn comes(self) -> Vec<OwnedSemaphorePermit> {
         let mut held = Vec::with_capacity(self.places.len());
         for place in self.places {

@@ -1,9 +1,9 @@
-//! Lets a controller write only while it leads. No write begins without a mandate, and a write is cut off when the mandate
-//! ends.
+//! Restricts writes to the leader: a write starts only under a valid mandate, and is cancelled when
+//! the mandate expires.
 //!
-//! Reads and requests about the Lease need no mandate. A write without a mandate waits for the next mandate. It may still
-//! be right then; if not, it meets a conflict. The outcome of a write that was cut off is unknown, as it is for any write
-//! without an answer. Decides nothing about slots.
+//! Reads and Lease requests need no mandate. A write without a mandate waits for the next one; if
+//! it is stale by then, it fails with a conflict. A cancelled write has an unknown outcome, like
+//! any write that gets no response.
 
 use std::future::Future;
 
@@ -12,10 +12,10 @@ use super::kube_transport::Shared;
 use super::transport::Failure;
 use crate::election::MandateSeen;
 
-/// Lets writes pass while this process leads.
+/// An interceptor that allows writes only while this process is the leader.
 pub(super) struct LeaderOnly(MandateSeen);
 
-/// Wraps a transport, so that it writes only with a mandate.
+/// Wraps a transport so that writes require a mandate.
 pub(super) fn leader_only(transport: Shared, mandate: MandateSeen) -> Intercepted<LeaderOnly> {
     let interceptor = LeaderOnly(mandate);
     Intercepted {
@@ -36,7 +36,7 @@ impl Interceptor for LeaderOnly {
             biased;
             answer = request => answer,
             () = mandate.ended() => Err(Failure::Unknown(
-                "none before this process's mandate ended".to_owned(),
+                "leadership expired while the request was in flight".to_owned(),
             )),
         }
     }

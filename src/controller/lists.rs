@@ -1,9 +1,9 @@
-//! Lists all objects of a kind: at the beginning of a watch, and when the holders of a new limit are counted.
+//! Lists all objects of a kind, to start a watch or to recount the holders of a new limit.
 //!
-//! A list comes as a stream if the API server supports that (`sendInitialEvents`, on by default from Kubernetes 1.34). A
-//! stream takes memory for one object at a time, and time in proportion to the number of objects. Other servers answer page
-//! by page. Pages have to be small, because a page of the largest objects has to fit into memory, and for each page the API
-//! server reads all objects that are left, so 100,000 objects take a minute. Decides nothing. Tested below and by
+//! Uses streaming lists (`sendInitialEvents`, enabled by default since Kubernetes 1.34) where
+//! available. They buffer one object at a time and take linear time. Other servers need pagination.
+//! Pages must be small enough that a page of maximum-size objects fits in memory, and the API
+//! server reads all remaining objects for each page, so 100,000 objects take a minute. Tested by
 //! `tests/it/listing.rs`.
 
 use std::time::Duration;
@@ -22,16 +22,16 @@ use super::pace::paced;
 use super::transport::Failure;
 use super::wire::{heeded, within};
 
-/// Longest time to wait for the next part of a list.
+/// Timeout for the next page or item of a list.
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Objects on one page of a list. The largest object has 1.5 MB, and a page of them has to fit into memory.
+/// Objects per page. An object can be 1.5 MB, and a full page must fit in memory.
 pub(super) const PAGE_SIZE: u32 = 50;
-/// Longest time that one watch request lasts, in seconds. The watch then continues with a new request.
+/// Server-side timeout of one watch request, after which the watch resumes with a new request.
 const WATCH_TIMEOUT_SECONDS: u32 = 60;
-/// The annotation of the event that ends a list which comes as a stream.
+/// The annotation on the bookmark that ends a streaming list.
 const LIST_END: &str = "k8s.io/initial-events-end";
 
-/// What can be listed and watched.
+/// A resource type that can be listed and watched.
 pub(crate) trait Listed:
     kube::Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>
     + Clone
@@ -52,8 +52,10 @@ impl<K> Listed for K where
 {
 }
 
-/// Lists all objects, and then shows changes. The list may be a little older than the newest write. So if an object is
-/// missing from it, the object has to be read before it counts as deleted.
+/// Lists all objects, then watches for changes.
+///
+/// The list may be slightly stale, so an object that is missing from it needs a live read before it
+/// counts as deleted.
 pub(super) fn watch<K: Listed>(
     api: Api<K>,
     selected: Config,
@@ -63,8 +65,8 @@ pub(super) fn watch<K: Listed>(
     let mut is_listing = false;
     let streamed = paced(streamed).take_while(move |event| {
         let goes_on = match event {
-            // If a list broke off, the next one may break off too, for example at the time limit of a watch. So the next
-            // list comes in pages.
+            // The previous list was interrupted and this one may be too, for example by the watch
+            // timeout. Fall back to pagination.
             Ok(Event::Init) => !std::mem::replace(&mut is_listing, true),
             Err(Error::WatchStartFailed(error)) => !is_unsupported(error),
             Ok(Event::InitDone) => {
@@ -78,7 +80,7 @@ pub(super) fn watch<K: Listed>(
     streamed.chain(watch_newest(api, selected)).boxed()
 }
 
-/// The same, but the list comes page by page, and is as up to date as a read from etcd.
+/// Like [`watch`], but starts with a paginated list that is as consistent as a read from etcd.
 pub(super) fn watch_newest<K: Listed>(
     api: Api<K>,
     selected: Config,
@@ -86,8 +88,10 @@ pub(super) fn watch_newest<K: Listed>(
     watch_pages(api, selected, PAGE_SIZE)
 }
 
-/// The same with pages of a given size, for objects that are small enough for larger pages. That is faster than a stream,
-/// which takes twice the processor time of the API server and ends up to a second late.
+/// Like [`watch_newest`], with a custom page size for objects small enough to allow larger pages.
+///
+/// This is faster than a streaming list, which costs the API server twice the CPU time and finishes
+/// up to a second late.
 pub(crate) fn watch_pages<K: Listed>(
     api: Api<K>,
     selected: Config,
@@ -97,15 +101,17 @@ pub(crate) fn watch_pages<K: Listed>(
     paced(watcher(api, config)).boxed()
 }
 
-/// Whether the API server does not support lists as streams, or has them switched off.
+/// Returns whether `error` means that streaming lists are unsupported or disabled.
 fn is_unsupported(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if matches!(status.code, 400 | 422))
 }
 
-/// Lists all objects, as up to date as a read from etcd. `read` returns the part of an object to keep.
+/// Lists all objects, as consistently as a read from etcd. `read` extracts the part of each object
+/// to retain.
 ///
-/// If the stream fails, the objects are listed again in pages, as in client-go. Some servers offer streams but cannot send
-/// them, for example with an etcd older than 3.5.13, and any kind of error may say so.
+/// Falls back to pagination if the stream fails, as client-go does. Some servers accept streaming
+/// lists but cannot serve them, for example with etcd older than 3.5.13, and this can surface as
+/// any kind of error.
 pub(super) async fn list<K: Listed, T: Send>(
     api: &Api<K>,
     labels: Option<&str>,
@@ -113,7 +119,7 @@ pub(super) async fn list<K: Listed, T: Send>(
 ) -> Result<Vec<T>, Failure> {
     match list_stream(api, labels, &read).await {
         Err(Failure::Unknown(why) | Failure::Refused(why) | Failure::Invalid(why)) => {
-            debug!(%why, "a list does not come as a stream");
+            debug!(%why, "streaming list failed; falling back to pagination");
             list_pages(api, labels, &read).await
         }
         listed => listed,
@@ -125,7 +131,7 @@ async fn list_stream<K: Listed, T: Send>(
     labels: Option<&str>,
     read: &(impl Fn(K) -> Option<T> + Send + Sync),
 ) -> Result<Vec<T>, Failure> {
-    // Without a resourceVersion, the list is up to date.
+    // Omitting resourceVersion requests a consistent list.
     let mut params = WatchParams::streaming_lists();
     params.label_selector = labels.map(str::to_owned);
     let mut listed = Vec::new();
@@ -147,7 +153,7 @@ async fn list_stream<K: Listed, T: Send>(
             Ok(Some(WatchEvent::Error(status))) => {
                 return Err(heeded(kube::Error::Api(status.boxed())).await);
             }
-            Ok(None) => return Err(Failure::Unknown("the list broke off".to_owned())),
+            Ok(None) => return Err(Failure::Unknown("the list stream ended early".to_owned())),
             Err(error) => return Err(heeded(error).await),
         }
     }
@@ -209,7 +215,7 @@ mod tests {
         .to_string()
     }
 
-    /// A server that gives these answers in turn, and says nothing after them.
+    /// Returns a mock API that sends these responses in order, then hangs.
     fn server(answers: &[(u16, String)]) -> Api<DynamicObject> {
         let answers = Arc::new(Mutex::new(VecDeque::from(answers.to_vec())));
         let service = tower::service_fn(move |request: Request<Body>| {
@@ -240,7 +246,7 @@ mod tests {
         (422, status.to_string())
     }
 
-    /// What a watch shows first, up to the end of the list.
+    /// Renders the events of a watch up to the end of its initial list.
     async fn shown(answers: &[(u16, String)]) -> String {
         let mut watch = watch(server(answers), Config::default());
         let mut shown = String::new();
@@ -261,13 +267,13 @@ mod tests {
         let pages = [(200, page("a", "more")), (200, page("b", ""))];
         let without = [vec![unsupported()], pages.to_vec()].concat();
         assert_eq!(shown(&without).await, "[ab]");
-        // A stream that breaks off is not tried a second time.
+        // An interrupted streaming list is not retried.
         let broken = (200, added("a"));
         let broken = [vec![broken.clone(), broken], pages.to_vec()].concat();
         assert_eq!(shown(&broken).await, "[a[ab]");
     }
 
-    /// A stream that begins and then fails, as with an older etcd.
+    /// Returns a stream that starts and then fails, as with an old etcd.
     fn failing() -> (u16, String) {
         let status = json!({"kind": "Status", "status": "Failure", "code": 500,
             "message": "etcd watch progress notify is not supported"});

@@ -1,5 +1,4 @@
-//! Reads the metadata of all objects of a kind, page by page. Metadata is usually small, so its pages have many objects.
-//! Decides nothing. Tested below.
+//! Paginated metadata-only lists. Metadata is usually small, so these use larger pages.
 
 use futures::AsyncReadExt as _;
 use kube::Client;
@@ -11,14 +10,17 @@ use super::transport::Failure;
 use super::wire::{heeded, within};
 use crate::apiserver;
 
-/// Objects on one page.
+/// Objects per page.
 const LARGE_PAGE_SIZE: u32 = 500;
-/// Longest such page, in bytes. If a page is longer, it is requested again with only [`PAGE_SIZE`] objects.
+/// Size limit of a large page. An oversized page is requested again with only [`PAGE_SIZE`]
+/// objects.
 const LARGE_PAGE_BYTES_MAX: u64 = 16 << 20;
 
-/// One page of the metadata of the objects under this path. `after` is the token that came with the page before. A token
-/// that has expired is exchanged for a new one. Objects that were created or deleted in the meantime may then be missing,
-/// or may still be shown.
+/// Returns one page of metadata for the objects under `path`. `after` is the previous page's
+/// continue token.
+///
+/// An expired token is exchanged for a new one. The list may then miss objects created in the
+/// meantime, or include deleted ones.
 pub(super) async fn page(
     client: &Client,
     path: &str,
@@ -51,7 +53,7 @@ pub(super) async fn page(
     }
 }
 
-/// The text of a page of metadata. `None` if it is longer than `bytes_max`.
+/// Returns the raw body of a page, or `None` if it reaches `bytes_max`.
 async fn page_text(
     client: &Client,
     path: &str,
@@ -68,7 +70,7 @@ async fn page_text(
     Ok((u64::try_from(length).unwrap_or(u64::MAX) < bytes_max).then_some(read))
 }
 
-/// With the status 410, the server sends a new token with which the list can continue.
+/// Extracts the replacement continue token from a 410 response.
 fn newer_token(error: &kube::Error) -> Option<String> {
     let kube::Error::Api(status) = error else {
         return None;
@@ -85,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers each request for metadata by what it asks for: how many objects, after which token.
+    /// Returns a mock client whose responses depend on the page size and continue token.
     fn pods(answer: fn(&str, Option<&str>) -> (u16, String)) -> Client {
         let service = tower::service_fn(move |request: Request<Body>| {
             let query = request.uri().query().unwrap().to_owned();
@@ -108,7 +110,7 @@ mod tests {
     async fn metadata_comes_in_large_pages_unless_its_objects_are_large() {
         let pods = pods(|limit, after| match (limit, after) {
             ("500", None) => (200, text("small")),
-            // The name of an object that is too long for a page.
+            // A name long enough to exceed the page size limit.
             ("500", _) => (200, text(&"x".repeat(LARGE_PAGE_BYTES_MAX as usize))),
             ("50", Some("large")) => (200, text("large")),
             other => panic!("{other:?}"),

@@ -1,8 +1,8 @@
-//! The metrics of the controller, in OpenMetrics text. Limits and locks have series of their own ([`limits`]), but pods
-//! never do, so that the number of series grows only with the number of limits.
+//! Controller metrics in the OpenMetrics text format.
 //!
-//! Gauges are read from the ledger only when they are scraped: [`Metrics::scrape`] asks the driver for them. So a
-//! controller with many limits does no needless work.
+//! There are series per limit and lock ([`limits`]) but never per pod, so cardinality grows only
+//! with the number of limits. Gauges are computed lazily: [`Metrics::scrape`] requests them from
+//! the driver, which avoids needless work when there are many limits.
 
 mod limits;
 #[cfg(feature = "cli")]
@@ -31,39 +31,39 @@ use crate::ledger::{Ledger, Span, Stats};
 #[cfg(feature = "cli")]
 pub(crate) use self::table::reference;
 
-/// Bounds of the histogram of waiting times, in seconds: batch queues wait for a night or for a weekend.
+/// Histogram buckets for wait times, in seconds. Batch queues can wait overnight or over a weekend.
 const WAIT_BUCKETS: [f64; 18] = [
     0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0, 300.0, 600.0, 1_200.0, 1_800.0, 3_600.0,
     7_200.0, 21_600.0, 86_400.0, 259_200.0,
 ];
-/// The same of holding times.
+/// Histogram buckets for hold times, in seconds.
 const HOLD_BUCKETS: [f64; 13] = [
     0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 1_800.0, 7_200.0, 21_600.0, 43_200.0, 86_400.0,
     259_200.0,
 ];
 
-/// How long a scrape waits for the driver. After that, it shows the last known gauges.
+/// How long a scrape waits for the driver before serving the last known gauges.
 const SCRAPE_PATIENCE: Duration = Duration::from_secs(1);
-/// Scrapes within this time share their gauges: reading those of very many limits takes the driver a while.
+/// How long scrapes reuse the same gauges, which are expensive to compute with many limits.
 const GAUGES_SHARED: Duration = Duration::from_millis(500);
 
-/// A write as a label set.
+/// Labels of the `api_writes` counter.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct WriteLabels {
     kind: &'static str,
     outcome: &'static str,
 }
 
-/// One word as a label set.
+/// A label set with only `kind`.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct KindLabel {
     kind: &'static str,
 }
 
-/// Reads a number that the ledger counts.
+/// An accessor for one of the ledger's counters.
 type ReadStat = fn(&Stats) -> u64;
 
-/// A number that the ledger counts.
+/// Describes a counter exported from the ledger's [`Stats`].
 struct Counted {
     name: &'static str,
     help: &'static str,
@@ -80,13 +80,13 @@ const COUNTED: [Counted; 15] = [
     }),
     counted(
         "leases_shortened",
-        "Claims that got a shorter lease than they asked for, because the leaseDurationSeconds of a limit is shorter",
+        "Claims granted a shorter lease than requested because of a limit's leaseDurationSeconds",
         |it| it.leases_shortened,
     ),
     counted("grants", "Grants", |it| it.grants),
     counted(
         "adoptions",
-        "Running pods that were found and counted",
+        "Running pods that were discovered and counted as holders",
         |it| it.adoptions,
     ),
     counted(
@@ -96,47 +96,47 @@ const COUNTED: [Counted; 15] = [
     ),
     counted(
         "status_conflicts",
-        "Status writes that had to be repeated because the object had changed",
+        "Status writes that were retried because the object had changed",
         |it| it.conflicts,
     ),
     counted(
         "status_invalid",
-        "Status writes that a validation rule refused",
+        "Status writes rejected by a validation rule",
         |it| it.invalid,
     ),
     counted(
         "unknown_outcomes",
-        "Writes without an answer. The controller checks what became of them",
+        "Writes that got no response. The controller checks whether they were applied",
         |it| it.unknown,
     ),
     counted(
         "patches_refused",
-        "Refused patches of pods. Usually another admission policy is the cause",
+        "Rejected pod patches, usually caused by another admission policy",
         |it| it.reveals_refused,
     ),
     counted(
         "events_held_back",
-        "Events that were not sent, to spare the API server",
+        "Events suppressed to limit the load on the API server",
         |it| it.events_held_back,
     ),
     counted(
         "requests_beyond_bound",
-        "Pods and claims that wait outside the queue, beyond what the controller keeps in memory",
+        "Pods and claims waiting outside the queue because the controller's memory limit for requests was reached",
         |it| it.requests_beyond_bound,
     ),
     counted(
         "tokens_disbelieved",
-        "Fencing tokens that were ignored because they cannot be genuine",
+        "Fencing tokens that were ignored as implausible",
         |it| it.tokens_disbelieved,
     ),
     counted(
         "recounts",
-        "Limits and locks that began to grant after the running pods were counted",
+        "Limits and locks that started granting after their running pods were counted",
         |it| it.recounts,
     ),
     counted(
         "pasts_restored",
-        "Objects for which the API server showed an older version than before: a restored backup",
+        "Objects that reverted to an older version on the API server, which indicates a restored backup",
         |it| it.pasts_restored,
     ),
     counted(
@@ -146,7 +146,7 @@ const COUNTED: [Counted; 15] = [
     ),
 ];
 
-/// The grounds on which leases are released, each with the function that reads how many were released on it.
+/// Values of the `kind` label of the `releases` counter, each with its accessor.
 const RELEASED: [(&str, ReadStat); 4] = [
     ("confirmed", |it| it.releases_confirmed),
     ("presumed", |it| it.releases_presumed),
@@ -160,7 +160,8 @@ pub(super) struct Metrics(Arc<Inner>);
 
 struct Inner {
     registry: Registry,
-    /// `asked`: when a scrape last asked for the gauges. `measured`: the last such time that the driver has answered.
+    /// Time of the latest gauge request from a scrape. `measured` is the latest such request that
+    /// the driver has served.
     asked: watch::Sender<Option<Instant>>,
     measured: watch::Sender<Option<Instant>>,
     last: Mutex<Stats>,
@@ -172,7 +173,7 @@ struct Inner {
     epoch: Gauge,
     wait_seconds: Histogram,
     hold_seconds: Histogram,
-    /// In the order of [`COUNTED`].
+    /// Parallel to [`STAT_COUNTERS`].
     counted: [Counter; COUNTED.len()],
     releases: Family<KindLabel, Counter>,
     events_dropped: Counter,
@@ -207,7 +208,8 @@ impl Metrics {
         Self(Arc::new(inner))
     }
 
-    /// All metrics, as text. Gauges are at most [`GAUGES_SHARED`] old.
+    /// Renders all metrics. Gauges are at most [`GAUGE_TTL`] old, unless the driver is
+    /// unresponsive.
     pub(super) async fn scrape(&self) -> String {
         let now = Instant::now();
         let is_recent = |at: &Option<Instant>| at.is_some_and(|at| now < at + GAUGES_SHARED);
@@ -219,12 +221,13 @@ impl Metrics {
             is_due
         });
         let mut measured = self.0.measured.subscribe();
-        // If the driver is busy or hung, the last known gauges are shown. `/healthz` reports a driver that is hung.
+        // If the driver is busy or hung, serve the last known gauges. `/healthz` reports a hung
+        // driver.
         let _ = tokio::time::timeout(SCRAPE_PATIENCE, measured.wait_for(is_recent)).await;
         self.render()
     }
 
-    /// Changes when a scrape needs the gauges.
+    /// Returns a receiver that is notified when a scrape needs fresh gauges.
     pub(super) fn asked(&self) -> watch::Receiver<Option<Instant>> {
         self.0.asked.subscribe()
     }
@@ -236,7 +239,7 @@ impl Metrics {
         text
     }
 
-    /// Counts a write by what it was for and how it ended.
+    /// Counts a write by kind and outcome.
     pub(super) fn wrote<T>(&self, kind: &'static str, answer: &Result<T, Failure>) {
         let outcome = match answer {
             Ok(_) => "applied",
@@ -254,17 +257,17 @@ impl Metrics {
         self.0.writes.get_or_create(&labels).inc();
     }
 
-    /// Counts a watch that broke off, or that brought an object that cannot be parsed.
+    /// Counts a watch error, or a watched object that failed to parse.
     pub(super) fn watch_failed(&self, kind: &'static str) {
         self.0.watch_errors.get_or_create(&KindLabel { kind }).inc();
     }
 
-    /// Counts an event that was dropped because the queue of events was full.
+    /// Counts an event dropped because the event queue was full.
     pub(super) fn dropped_event(&self) {
         self.0.events_dropped.inc();
     }
 
-    /// Adds what the ledger has counted since the last time.
+    /// Adds the ledger's statistics accumulated since the previous call.
     pub(super) fn count(&self, ledger: &mut Ledger) {
         let stats = ledger.take_stats();
         let inner = &self.0;
@@ -278,7 +281,7 @@ impl Metrics {
         }
         for object in &stats.endless {
             inner.endless.inc();
-            error!(%object, "looked at without an end: it is set aside for a minute, and all others go on; this is a bug in Sluice, please report it with this log");
+            error!(%object, "reconcile loop detected; suspending this object for one minute (others are unaffected). This is a bug in Sluice; please report it with this log");
         }
         for hold in &stats.holds {
             inner.hold_seconds.observe(seconds(hold));
@@ -292,14 +295,14 @@ impl Metrics {
         *last = stats;
     }
 
-    /// Says whether this process leads, by a mandate that has not run out, and in which term.
+    /// Updates the `leader` and `epoch` gauges. Being the leader requires an unexpired mandate.
     pub(super) fn lead(&self, ledger: &Ledger, mandated: bool) {
         let epoch = ledger.epoch().unwrap_or_default();
         self.0.leader.set(i64::from(ledger.leads() && mandated));
         self.0.epoch.set(i64::try_from(epoch.0).unwrap_or(i64::MAX));
     }
 
-    /// Updates the gauges from the ledger, if a scrape waits for them.
+    /// Updates the gauges from the ledger if a scrape is waiting for them.
     pub(super) fn measure_if_asked(&self, ledger: &Ledger, mandated: bool) {
         let asked = *self.0.asked.borrow();
         if *self.0.measured.borrow() < asked {
@@ -313,7 +316,8 @@ impl Metrics {
         self.0.requests.set(requests);
         self.lead(ledger, mandated);
         self.0.unguarded.set(i64::from(ledger.is_unguarded()));
-        // Only the leader shows limits. If followers did too, sums over all replicas would count each limit several times.
+        // Only the leader exports limits; otherwise sums across replicas would count each limit
+        // several times.
         let picture = ledger.leads().then(|| Picture::of(ledger));
         self.0.limits.show(picture.unwrap_or_default());
     }
@@ -332,17 +336,17 @@ impl Inner {
         }
         registry.register(
             "endless_looks",
-            "Pods and limits that were set aside for a minute because of a bug in Sluice. Please report it, with the log",
+            "Pods and limits suspended for one minute because of a reconcile loop. This is a bug in Sluice; please report it with the log",
             self.endless.clone(),
         );
         registry.register(
             "requests",
-            "Pods and claims that the controller tracks",
+            "Pods and claims tracked by the controller",
             self.requests.clone(),
         );
         registry.register(
             "leader",
-            "1 on the leading controller, 0 on the others",
+            "1 on the leader, 0 on the other controllers",
             self.leader.clone(),
         );
         registry.register(
@@ -351,40 +355,40 @@ impl Inner {
             self.unguarded.clone(),
         );
         let version = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
-        registry.register("build", "The version that runs", version);
+        registry.register("build", "Version of the running controller", version);
         registry.register(
             "epoch",
-            "Number of the term in which this controller leads, 0 while it follows. It rises with every change of leader",
+            "Leadership term of this controller, or 0 on a follower. Increases with every change of leader",
             self.epoch.clone(),
         );
         registry.register(
             "wait_seconds",
-            "Time from the creation of a pod or claim until it has its slots",
+            "Time from the creation of a pod or claim until its slots are granted",
             self.wait_seconds.clone(),
         );
         registry.register(
             "hold_seconds",
-            "Time from the grant, or from the start of the controller, until the slots are released, observed at the release",
+            "Time from the grant (or controller startup) until the slots are released, recorded at release",
             self.hold_seconds.clone(),
         );
         registry.register(
             "releases",
-            "Releases: confirmed, presumed (the end of the pod could not be confirmed), forced (by an operator), void (a grant that was cancelled)",
+            "Releases by kind: confirmed, presumed (pod termination could not be confirmed), forced (by an operator), void (cancelled grant)",
             self.releases.clone(),
         );
         registry.register(
             "events_dropped",
-            "Events that were dropped, because too many waited to be sent",
+            "Events dropped because the send queue was full",
             self.events_dropped.clone(),
         );
         registry.register(
             "watch_errors",
-            "Watches that ended with an error",
+            "Watches that failed with an error",
             self.watch_errors.clone(),
         );
         registry.register(
             "api_writes",
-            "Writes to the API server: applied, conflict, refused, invalid, not_found, busy (the API server was overloaded), unknown (no answer)",
+            "Writes to the API server by outcome: applied, conflict, refused, invalid, not_found, busy (API server overloaded), unknown (no response)",
             self.writes.clone(),
         );
         self.refusals.register(registry);

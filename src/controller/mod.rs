@@ -1,17 +1,17 @@
-//! The imperative shell: it moves bytes between the API server and the ledger, and decides nothing
-//! about slots.
+//! The operator: an imperative shell that does the I/O for the ledger and makes no decisions about
+//! slots.
 //!
 //! ```text
-//!  watches ──► intake ──► driver ──► LEDGER ──► effects ──► execute ──► transport ──► API server
-//!                           ▲                                  │
-//!                           └────────── answers ───────────────┘
+//!  watches ──► driver ──► LEDGER ──► effects ──► execute ──► transport ──► API server
+//!                ▲                                  │
+//!                └─────────── responses ────────────┘
 //! ```
 //!
-//! One task, the driver, owns the ledger. `intake` turns watches into commands for it. `execute` carries out effects with
-//! bounded concurrency, and brings the answers back. Events have a queue of their own, and `sweep` labels pods that
-//! admission missed. `candidacy` says whether this controller leads, and nothing is written without its mandate. All of
-//! them reach the API server through one narrow trait, `transport::Transport`. Tested by `tests/it` on a real control
-//! plane.
+//! A single task, the driver, owns the ledger. `watches` converts watch events into commands for
+//! it, and `execute` runs its effects with bounded concurrency and returns the responses. Events
+//! use a separate queue, and `sweep` labels pods that admission missed. `leader_election` provides
+//! the mandate that every write requires. All API access goes through the `transport::Transport`
+//! trait. Tested by `tests/it` on a real control plane.
 
 mod candidacy;
 mod config;

@@ -1,5 +1,5 @@
-//! Decides when a failed watch is tried again: soon after an outage, seldom if the watch is forbidden, and never before the
-//! time that an overloaded server asks for. Tested below.
+//! Exponential backoff for failed watches: short after an outage, longer if the watch is forbidden,
+//! and never shorter than the server's `Retry-After`.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use kube::runtime::watcher::{self, Error, Event};
 use crate::apiserver::retry_after;
 use crate::backoff::Backoff;
 
-/// First pause after a watch failed. Each further pause is twice as long.
+/// Initial backoff, doubled after each further failure.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// Longest pause of a watch that fails repeatedly. After an outage of the API server, grants may begin this much later.
+/// Maximum backoff. Grants may resume up to this long after an API server outage ends.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Longest pause of a watch that this account has no right to make. A person has to change a role first.
+/// Maximum backoff after a 403, which persists until an operator changes a role.
 const FORBIDDEN_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The pauses of a failing watch. They have no random part, because only one controller is at work.
+/// Backoff state of a failing watch. There is no jitter because only one controller is active.
 struct Pauses {
     failed: Backoff,
     forbidden: Backoff,
@@ -53,8 +53,8 @@ fn status(error: &Error) -> Option<&Status> {
     }
 }
 
-/// Pauses after each error, and longer after each further error until an attempt succeeds. (kube's own pauses start from
-/// the shortest one at each attempt.)
+/// Adds a delay after each error, which grows until an attempt succeeds. kube's own backoff resets
+/// at the start of every attempt.
 pub(super) fn paced<K: Send>(
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
@@ -66,7 +66,7 @@ pub(super) fn paced<K: Send>(
         let event = events.next().await?;
         let pause = match &event {
             Err(error) => pauses.after(error),
-            // A new attempt has begun, but has not succeeded yet.
+            // A new attempt has started but not yet succeeded, so do not reset the backoff.
             Ok(Event::Init) => Duration::ZERO,
             Ok(_) => {
                 pauses = Pauses::new();
@@ -90,7 +90,7 @@ mod tests {
         Err(Error::InitialListFailed(kube::Error::Api(status)))
     }
 
-    /// Milliseconds before each event that follows.
+    /// Returns the delay before each event, in milliseconds.
     async fn pauses(events: Vec<watcher::Result<Event<()>>>) -> Vec<u128> {
         let mut events = std::pin::pin!(paced(stream::iter(events)));
         let mut pauses = Vec::new();
@@ -102,7 +102,7 @@ mod tests {
         pauses
     }
 
-    /// The pauses, in milliseconds, of a watch of which every attempt ends with this status code.
+    /// Returns the delays, in milliseconds, for a watch whose attempts all fail with `code`.
     async fn after_attempts(code: u16) -> Vec<u128> {
         let attempts = (0..8).flat_map(|_| [Ok(Event::Init), answered(code)]);
         let all = pauses(attempts.collect()).await;

@@ -1,9 +1,8 @@
-//! Notices that the API server is back after an outage, and restarts the watches.
+//! Detects the end of an API server outage and restarts the watches.
 //!
-//! If the other end of a connection has vanished (a machine lost its power, or a load balancer forgot the connection), a
-//! watch sees only silence, as when nothing changes. Requests notice the outage, because they have time limits. So the
-//! first request that is answered again restarts the watches. Decides nothing about slots. Tested below and by
-//! `tests/it/faults/outage.rs`.
+//! On a half-open connection (after a power loss, or when a load balancer drops its state), a watch
+//! cannot tell an outage from a quiet cluster. Requests can, because they time out. The first
+//! response after an outage therefore restarts the watches. Tested by `tests/it/faults/outage.rs`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,10 +14,10 @@ use tokio::time::Instant;
 
 use crate::election::changed;
 
-/// Shortest time without any response that counts as an outage.
+/// Minimum time without a response that counts as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
-/// Tracks whether the API server responds.
+/// Tracks whether the API server is responding.
 #[derive(Clone, Debug)]
 pub(super) struct Reach {
     state: Arc<Mutex<State>>,
@@ -29,19 +28,19 @@ pub(super) struct Reach {
 #[derive(Debug, Default)]
 struct State {
     last_response: Option<Instant>,
-    /// When the first request was sent that has failed since the last response.
+    /// Send time of the first request that has failed since the last response.
     failing_since: Option<Instant>,
 }
 
-/// A request in flight. If it is dropped without a response, it counts as failed: callers also cancel requests with timeouts
-/// of their own.
+/// A guard for an in-flight request. Dropping it without a response counts as a failure, since
+/// callers also cancel requests with their own timeouts.
 pub(super) struct InFlight<'a> {
     reach: &'a Reach,
     sent: Instant,
 }
 
 impl InFlight<'_> {
-    /// Records a response. An error status from the server is a response too.
+    /// Records a response, which may be an error status.
     pub(super) fn responded(self) {
         let mut state = self.reach.state();
         state.last_response = Some(Instant::now());
@@ -86,7 +85,7 @@ impl Reach {
         }
     }
 
-    /// A watch that is restarted after each outage.
+    /// Returns a stream that recreates `watch` after each outage.
     pub(super) fn renewed<T: Send + 'static>(
         &self,
         watch: impl Fn() -> BoxStream<'static, T> + Send + 'static,
@@ -113,7 +112,7 @@ mod tests {
         let begun = AtomicU32::new(0);
         let mut watch = reach.renewed(move || {
             let number = begun.fetch_add(1, Ordering::Relaxed);
-            // It yields one item, and then stays pending.
+            // Yields one item, then stays pending.
             stream::once(async move { number })
                 .chain(stream::pending())
                 .boxed()

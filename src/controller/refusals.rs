@@ -1,7 +1,6 @@
-//! Who refuses what the controller writes: the admission policies and webhooks of the cluster, by name.
+//! Metrics and rate-limited logs for controller writes denied by admission policies or webhooks.
 //!
-//! Counts their refusals for the metrics, and logs each of them now and then. What follows for a request is decided by the
-//! ledger. Tested on a real control plane by `tests/it/scenarios/foreign.rs`.
+//! The ledger decides how a denial affects the request. Tested by `tests/it/scenarios/foreign.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,18 +13,19 @@ use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 use tracing::warn;
 
-/// Policies and webhooks with a series of their own. Further ones share `_others`.
+/// Maximum number of policies and webhooks with their own series. The rest share `_others`.
 const NAMES_MAX: usize = 50;
-/// How often each of them is logged: a request that is refused is tried again and again.
+/// Minimum interval between log lines per policy or webhook, since a denied request is retried
+/// repeatedly.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
-/// The name of a policy or webhook as a label set.
+/// Labels identifying the policy or webhook that denied a write.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Refuser {
     by: String,
 }
 
-/// The refusals of one controller.
+/// Denial counters and log timestamps, by policy or webhook name.
 #[derive(Clone, Default)]
 pub(super) struct Refusals {
     counted: Family<Refuser, Counter>,
@@ -34,16 +34,16 @@ pub(super) struct Refusals {
 
 impl Refusals {
     pub(super) fn register(&self, registry: &mut Registry) {
-        // A series from the beginning: rules for alerts can then tell "none" from "not scraped".
+        // Export a series from the start, so that alert rules can tell zero from not scraped.
         drop(self.counted.get_or_create(&Refuser { by: String::new() }));
         registry.register(
             "refusals",
-            "Writes that an admission policy or webhook refused, by its name. Beyond 50 names, _others has the sum",
+            "Writes denied by an admission policy or webhook, by its name. Names beyond the first 50 are summed as _others",
             self.counted.clone(),
         );
     }
 
-    /// Takes in why a write failed. Most failures are no refusal by a policy or webhook.
+    /// Records a failed write if `message` is an admission denial, which most failures are not.
     pub(super) fn note(&self, kind: &'static str, message: &str) {
         let Some(name) = refuser(message) else {
             return;
@@ -55,14 +55,14 @@ impl Refusals {
         let last = logged.get(name).copied();
         if last.is_none_or(|last| now.duration_since(last) >= LOGGED_EVERY) {
             logged.insert(name.to_owned(), now);
-            warn!(by = name, kind, error = %message, "an admission policy or webhook refuses what Sluice writes");
+            warn!(by = name, kind, error = %message, "an admission policy or webhook denied a write by Sluice");
         }
         let by = name.to_owned();
         self.counted.get_or_create(&Refuser { by }).inc();
     }
 }
 
-/// The policy or webhook that the API server names in a refusal.
+/// Extracts the policy or webhook name from the API server's denial message.
 fn refuser(message: &str) -> Option<&str> {
     let quoted = |before: &str, quote: char| {
         let (_, rest) = message.split_once(before)?;

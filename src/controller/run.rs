@@ -1,7 +1,9 @@
-//! Starts all parts of a controller and connects them. Returns when it is told to stop, or when an essential part ends.
+//! Controller startup and shutdown: wires the components together and runs until stopped, or until
+//! an essential task exits.
 //!
-//! Every task, and the threads that answer `/healthz` and `/metrics`, belong to the future that [`run`] returns. Dropping
-//! this future ends the whole controller, which then sends no further request. The driver runs in this future itself.
+//! The future returned by [`run`] runs the driver and owns every task, including the threads
+//! serving `/healthz` and `/metrics`. Dropping it stops the whole controller, which then sends no
+//! further requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,27 +26,29 @@ use crate::client::random;
 use crate::election::{Heartbeat, Loss};
 use crate::ledger::{Ledger, Name, Options};
 
-/// Why a controller could not run.
+/// An error that stopped a controller or prevented it from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// An address cannot be served.
-    #[error("{what} cannot be served at {address}: {source}; choose another address")]
+    /// An endpoint failed to listen on its address.
+    #[error("failed to serve {what} on {address}: {source}; choose another address")]
     Address {
-        /// Metrics or health.
+        /// The endpoint: `metrics` or `health`.
         what: &'static str,
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// This controller no longer leads. Its caller starts a new one, as a follower.
-    #[error("this controller no longer leads: {0}; it ends here, without another write")]
+    /// This controller lost leadership. The caller starts a new controller as a follower.
+    #[error("this controller lost leadership: {0}; stopping without further writes")]
     Deposed(Loss),
-    /// The task of the election failed.
-    #[error("the election ended by itself; this is a bug, the log before this line says more")]
+    /// The leader election task failed.
+    #[error(
+        "the leader election task exited unexpectedly; this is a bug, see the preceding log lines"
+    )]
     Election,
-    /// The driver ended without being asked to.
-    #[error("the driver ended by itself; this is a bug, the log before this line says more")]
+    /// The driver exited without a shutdown request.
+    #[error("the driver exited unexpectedly; this is a bug, see the preceding log lines")]
     Ended,
 }
 
@@ -139,7 +143,7 @@ fn random_id() -> String {
     format!("{:012x}", random::bits() >> 80)
 }
 
-/// Wraps the transport, so that a candidate writes nothing without a mandate.
+/// Wraps the transport so that writes require a mandate, if leader election is enabled.
 fn with_mandate(transport: Shared, candidacy: Option<&Candidacy>) -> Shared {
     match candidacy {
         Some(candidacy) => Arc::new(leader_only::leader_only(
@@ -150,7 +154,7 @@ fn with_mandate(transport: Shared, candidacy: Option<&Candidacy>) -> Shared {
     }
 }
 
-/// What is watched: each of these namespaces, or the whole cluster (`None`) if there are none.
+/// Returns the scopes to watch: each namespace, or the whole cluster (`None`) if the list is empty.
 fn scopes(namespaces: &[String]) -> Vec<Option<Name>> {
     match namespaces {
         [] => vec![None],
@@ -161,7 +165,7 @@ fn scopes(namespaces: &[String]) -> Vec<Option<Name>> {
     }
 }
 
-/// Serves an address, if there is one, until the result is dropped.
+/// Serves `address`, if set, until the returned handle is dropped.
 fn serve(
     what: Endpoint,
     address: Option<SocketAddr>,
@@ -178,7 +182,7 @@ fn serve(
     })
 }
 
-/// Runs the driver until `stop` is true, waits for the answers to its requests, and leaves the election last of all.
+/// Runs the driver until `stop` is true, drains in-flight requests, and then leaves the election.
 async fn drive(
     driver: Driver,
     mut candidacy: Option<Candidacy>,
@@ -186,7 +190,7 @@ async fn drive(
 ) -> Result<(), RunError> {
     let mut driving = Box::pin(driver.run());
     let told = stop.clone();
-    // The driver sees `stop` as well, and may end before this task is woken.
+    // The driver also observes `stop`, and may exit before this branch is woken.
     let done = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => false,
@@ -205,12 +209,12 @@ async fn drive(
             }
         }
     }
-    // Cancels all requests in flight before another controller may lead.
+    // Cancel all in-flight requests before another controller can become leader.
     drop(driving);
     leave(candidacy).await
 }
 
-/// Releases the Lease, so that the next leader need not wait until the Lease expires.
+/// Releases the Lease, so the next leader does not have to wait for it to expire.
 async fn leave(candidacy: Option<Candidacy>) -> Result<(), RunError> {
     let Some(mut candidacy) = candidacy else {
         return Ok(());
@@ -219,7 +223,7 @@ async fn leave(candidacy: Option<Candidacy>) -> Result<(), RunError> {
         .await
         .is_err()
     {
-        warn!("the Lease was not released in time; its next holder has to wait until it expires");
+        warn!("timed out releasing the Lease; the next leader must wait for it to expire");
     }
     Ok(())
 }
@@ -228,7 +232,7 @@ fn deposed(loss: Option<Loss>) -> RunError {
     loss.map_or(RunError::Election, RunError::Deposed)
 }
 
-/// Starts the watches. Returns how many first lists are to come.
+/// Starts the watches and returns the number of initial lists to wait for.
 fn start_intake(
     tasks: &mut JoinSet<()>,
     transport: &Shared,
@@ -248,8 +252,8 @@ fn start_intake(
             watch(kind, scope);
         }
         if scope.is_none() {
-            // The selectors of limits need the labels of namespaces. A controller that serves only listed namespaces has no
-            // right to watch these labels.
+            // Limits select namespaces by label. A controller restricted to specific namespaces
+            // does not have permission to watch those labels.
             watch(Kind::Namespace, scope);
         }
     }

@@ -1,9 +1,11 @@
-//! Finds pods and Jobs that ask for slots but do not have our label, and adds the label. Admission missed them, or they
-//! were written by hand. The controller watches only objects with the label. Decides nothing about them.
+//! Periodic sweep that labels pods and Jobs which request slots but lack the managed label.
 //!
-//! The metadata of a Job does not show whether the Job asks for slots as a whole, so the whole Job is read once. Only a Job
-//! that runs gets the label: if a Job without our label is suspended, its user has suspended it. Tested on the real control
-//! plane (`tests/it/scenarios/past_admission.rs`, `unguarded.rs`).
+//! The controller only watches labelled objects, so it would otherwise never observe objects that
+//! admission missed or that were edited manually.
+//!
+//! A Job's metadata does not reveal whether it requests slots as a whole, so each candidate Job is
+//! read once in full. Only running Jobs are labelled: an unlabelled Job that is suspended was
+//! suspended by its user. Tested by `tests/it/scenarios/{past_admission,unguarded}.rs`.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +20,10 @@ use super::transport::{Address, Object, PodMetadata};
 use crate::election::{MandateSeen, changed};
 use crate::ledger::{Ask, End, HolderKind, Name, RequestAction, RequestPatch, Uid};
 
-/// Searches as soon as this process leads, and then from time to time. While `open` is true, admission may miss pods, so
-/// the pauses are short. Every change of `open` starts a search immediately.
+/// Sweeps as soon as this process becomes leader, and periodically after that.
+///
+/// While `unguarded` is true, admission may miss pods, so the interval is short. Any change to
+/// `unguarded` triggers a sweep immediately.
 pub(super) async fn sweep(
     transport: Shared,
     scopes: Vec<Option<Name>>,
@@ -42,8 +46,8 @@ pub(super) async fn sweep(
             }
         }
         jobs_read = jobs_left;
-        // The pause has an upper bound, so that a search that took very long (its machine slept, for example) does not
-        // delay the next one for hours.
+        // Cap the delay so that one very slow sweep (on a suspended machine, for example) does not
+        // postpone the next by hours.
         let pause = if is_open {
             let pause = begun.elapsed().saturating_mul(SWEEP_PAUSE_FACTOR);
             pause.clamp(SWEEP_OPEN_EVERY, SWEEP_EVERY)
@@ -58,8 +62,10 @@ pub(super) async fn sweep(
     }
 }
 
-/// Labels the objects that ask for slots and were missed. `read` has the Jobs that the search before left alone, and `left`
-/// gets those that this search leaves alone.
+/// Labels the unlabelled objects of one kind that request slots.
+///
+/// `previously_skipped` holds the Jobs that the previous sweep skipped; the Jobs that this sweep
+/// skips are added to `skipped`.
 async fn sweep_once(
     transport: &Shared,
     kind: HolderKind,
@@ -75,12 +81,12 @@ async fn sweep_once(
         };
         let (found, next) = match page {
             Ok(page) => page,
-            // A controller may have no right to see Jobs.
+            // The controller may not have permission to list Jobs.
             Err(failure) if kind == HolderKind::Job => {
-                return debug!(%failure, "Jobs without our label could not be looked for");
+                return debug!(%failure, "failed to list unlabelled Jobs");
             }
             Err(failure) => {
-                return warn!(%failure, "pods without our label could not be looked for; the next sweep will");
+                return warn!(%failure, "failed to list unlabelled pods; will retry on the next sweep");
             }
         };
         let missed = |it: &&PodMetadata| it.asks && !it.managed && !it.mirror;
@@ -123,10 +129,10 @@ async fn label(transport: &Shared, kind: HolderKind, object: &PodMetadata) {
     let (part, operations) = translate::request_patch(&patch);
     match transport.patch(&at, part, &operations).await {
         Ok(_) => {
-            info!(namespace = %patch.namespace, name = %patch.name, ?kind, "labelled an object that admission had missed")
+            info!(namespace = %patch.namespace, name = %patch.name, ?kind, "labelled an object that admission missed")
         }
         Err(failure) => {
-            warn!(namespace = %patch.namespace, name = %patch.name, ?kind, %failure, "an object that admission had missed could not be labelled")
+            warn!(namespace = %patch.namespace, name = %patch.name, ?kind, %failure, "failed to label an object that admission missed")
         }
     }
 }

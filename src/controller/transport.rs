@@ -1,9 +1,9 @@
-//! The one narrow way to the API server: get, list, watch, create, replace, replace status, JSON patch,
-//! delete.
+//! The controller's only interface to the API server: get, list, watch, create, replace, status
+//! replace, JSON patch and delete.
 //!
-//! Everything the shell does to a cluster goes through [`Transport`], so that a modelled server can stand in for a real
-//! one. It moves typed objects and plain data; it decides nothing, repeats nothing, and reports how each call ended
-//! ([`Failure`]). Implemented for real servers in `kube_transport`, with injected faults in `faults`.
+//! All cluster access goes through [`Transport`], so a simulated server can replace a real one. A
+//! transport exchanges typed objects and plain data, never retries, and classifies errors as
+//! [`Failure`]. `kube_transport` implements it for real servers, and `faults` adds fault injection.
 
 use std::collections::BTreeMap;
 
@@ -17,31 +17,31 @@ use crate::ledger::{
     StatusWrite, Uid,
 };
 
-/// Kinds of object that are read.
+/// The kinds of object that the controller reads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
     /// `ConcurrencyLimit`.
     Limit,
     /// `Lock`.
     Lock,
-    /// `Pod`, those with our label.
+    /// A `Pod` with the managed label.
     Pod,
     /// `SlotClaim`.
     Claim,
-    /// `Job`, those with our label.
+    /// A `Job` with the managed label.
     Job,
     /// `Namespace`.
     Namespace,
     /// `Node`.
     Node,
-    /// Validating and mutating admission policies. A list has those that are in force.
+    /// A validating or mutating admission policy. Lists contain only enforced policies.
     Policy,
-    /// The `Lease` of the election.
+    /// The leader election `Lease`.
     Lease,
 }
 
 impl Kind {
-    /// Its name in metrics.
+    /// Returns the metric label value.
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Limit => "limit",
@@ -76,19 +76,19 @@ impl From<HolderKind> for Kind {
     }
 }
 
-/// Where an object is.
+/// A reference to an object.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
-    /// Its kind.
+    /// The object's kind.
     pub kind: Kind,
-    /// Its namespace, if it has one.
+    /// The object's namespace, or `None` if it is cluster-scoped.
     pub namespace: Option<Name>,
-    /// Its name.
+    /// The object's name.
     pub name: Name,
 }
 
 impl Address {
-    /// The address of a limit or lock.
+    /// Returns the address of a limit or lock.
     pub(super) fn of_limit(limit: &LimitKey) -> Self {
         Self {
             kind: limit.kind.into(),
@@ -97,7 +97,7 @@ impl Address {
         }
     }
 
-    /// The address of a pod, a claim or a Job.
+    /// Returns the address of a pod, claim or Job.
     pub(super) fn of_request(kind: HolderKind, namespace: &Name, name: &Name) -> Self {
         Self {
             kind: kind.into(),
@@ -107,143 +107,146 @@ impl Address {
     }
 }
 
-/// An object, parsed.
+/// A parsed object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Object {
     /// A limit or lock.
     Limit(Box<LimitObject>),
-    /// A pod, a claim or a Job.
+    /// A pod, claim or Job.
     Request(Box<RequestView>),
     /// A namespace with its labels.
     Namespace(Name, BTreeMap<Name, Name>),
-    /// A node: whether it is tainted out-of-service.
+    /// A node.
     Node {
-        /// An operator has confirmed, by this taint, that nothing runs on the node any more.
+        /// Whether an operator has confirmed, with the out-of-service taint, that nothing is
+        /// running on the node.
         out_of_service: bool,
     },
-    /// An admission policy that is in force.
+    /// An enforced admission policy.
     Policy(Name),
-    /// An object of which only the existence matters.
+    /// An object whose contents are irrelevant.
     Other,
 }
 
-/// What a watch shows. A list begins with [`Watched::Listing`], brings each object as [`Watched::Listed`], and ends with
-/// [`Watched::ListEnd`].
+/// A watch event.
+///
+/// A list starts with [`Watched::Listing`], delivers each object as [`Watched::Listed`], and ends
+/// with [`Watched::ListEnd`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Watched {
-    /// A new list of all objects begins.
+    /// A new full list has started.
     Listing,
     /// An object in the list.
     Listed(Object),
     /// The list is complete.
     ListEnd,
-    /// A version of an object.
+    /// An object was added or modified.
     Seen(Object),
-    /// An object was deleted, or is not watched any more. This is its last version.
+    /// An object was deleted or no longer matches the watch. Holds its last version.
     Gone(Object),
-    /// An object that cannot be parsed, or an error of the watch. The text says what is wrong.
+    /// A watch error or an object that failed to parse. Holds the error message.
     Broken(String),
 }
 
-/// How a call failed. [`Failure::Unknown`] alone leaves open whether it was applied.
+/// A failed API call. Only with [`Failure::Unknown`] may the call have been applied.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Failure {
-    /// 404.
+    /// 404: the object does not exist.
     #[error("{0} does not exist")]
     NotFound(String),
-    /// 409: the object changed meanwhile, or exists already.
+    /// 409: the object was modified concurrently or already exists.
     #[error("conflict: {0}")]
     Conflict(String),
-    /// 422: a rule of the server, or a failed test of a patch.
-    #[error("refused as invalid: {0}")]
+    /// 422: a validation rule or a patch `test` operation failed.
+    #[error("rejected as invalid: {0}")]
     Invalid(String),
-    /// Any other refusal: not applied.
-    #[error("refused: {0}")]
+    /// Any other rejection.
+    #[error("rejected: {0}")]
     Refused(String),
-    /// 429: the server is overloaded and did nothing. The pause that it asked for is already over.
+    /// 429: the server is overloaded. The `Retry-After` delay has already elapsed.
     #[error("the API server is overloaded: {0}")]
     Busy(String),
-    /// No answer, or an answer that does not say whether the request was applied.
-    #[error("no answer: {0}")]
+    /// No response, or one that does not establish whether the request was applied.
+    #[error("no response: {0}")]
     Unknown(String),
 }
 
-/// Which part of an object a patch is for.
+/// The target of a patch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Subresource {
-    /// The object.
+    /// The main resource.
     Main,
-    /// Its status.
+    /// The `status` subresource.
     Status,
 }
 
-/// One operation of a JSON patch (RFC 6902).
+/// A JSON patch operation (RFC 6902).
 #[derive(Clone, PartialEq, Debug, serde::Serialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
 pub enum PatchOperation {
-    /// The patch fails unless the path has this value. `null` means that the key is absent.
+    /// Fails the patch unless `path` has this value. `null` requires the key to be absent.
     Test {
-        /// The path of the value.
+        /// JSON pointer to the value.
         path: String,
-        /// The value.
+        /// The expected value.
         value: Value,
     },
     /// Sets a value.
     Add {
-        /// The path of the value.
+        /// JSON pointer to the value.
         path: String,
-        /// The value.
+        /// The new value.
         value: Value,
     },
     /// Removes a value.
     Remove {
-        /// The path of the value.
+        /// JSON pointer to the value.
         path: String,
     },
 }
 
-/// An event for people.
+/// A Kubernetes event to create.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewEvent {
-    /// Namespace of the object that the event is about.
+    /// Namespace of the involved object.
     pub namespace: Name,
-    /// The object it is about.
+    /// The involved object.
     pub regarding: Regarding,
-    /// Whether a person should look at this.
+    /// Whether the type is `Warning` rather than `Normal`.
     pub warning: bool,
-    /// Why, in one word.
+    /// The CamelCase reason.
     pub reason: &'static str,
-    /// What happened, in a sentence.
+    /// The human-readable message.
     pub note: String,
 }
 
-/// What an event is about.
+/// The object that an event refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Regarding {
-    /// A pod, a claim or a Job.
+    /// A pod, claim or Job.
     Request(HolderKind, Name, Uid),
     /// A limit or lock.
     Limit(LimitKey, Uid),
-    /// The Lease of the election.
+    /// The leader election Lease.
     Lease(Name, Uid),
 }
 
-/// The API server, as far as the controller needs it. Each call is one request, never repeated.
+/// The API server operations that the controller needs. Calls are never retried.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
-    /// Reads one object from the server itself, not from a cache. `None`: it does not exist.
+    /// Reads one object, bypassing caches. Returns `None` if it does not exist.
     async fn get(&self, at: &Address) -> Result<Option<Object>, Failure>;
 
-    /// Lists all objects of a kind consistently, in one namespace or in all.
+    /// Performs a consistent list of a kind, in one namespace or cluster-wide.
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure>;
 
-    /// Watches all objects of a kind. The watch never ends: it lists the objects again whenever that is necessary.
+    /// Watches all objects of a kind. The stream never ends, and relists whenever necessary.
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched>;
 
-    /// Creates, replaces or deletes a derived limit, on the conditions that `write` names.
+    /// Creates, updates or deletes a derived limit, subject to the preconditions in `write`.
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure>;
 
-    /// Replaces a status, if the condition in `write.guard` holds.
+    /// Replaces a status, subject to the precondition in `write.guard`.
     async fn replace_status(&self, write: &StatusWrite) -> Result<Object, Failure>;
 
     /// Patches an object.
@@ -254,20 +257,20 @@ pub trait Transport: Send + Sync + 'static {
         operations: &[PatchOperation],
     ) -> Result<Object, Failure>;
 
-    /// Deletes a claim, if nothing was written on it since this version.
+    /// Deletes a claim if it is still at the given version.
     async fn delete_claim(&self, deletion: &ClaimDeletion) -> Result<(), Failure>;
 
     /// Creates an event.
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure>;
 
-    /// One page of the metadata of all pods, with or without our label, and the token of the next page.
+    /// Returns one page of metadata for all pods, managed or not, and the continue token.
     async fn page_pods(
         &self,
         namespace: Option<&Name>,
         after: Option<String>,
     ) -> Result<(Vec<PodMetadata>, Option<String>), Failure>;
 
-    /// The same for all Jobs. The default is for modelled servers without Jobs.
+    /// Like [`Self::page_pods`], for Jobs. The default suits simulated servers without Jobs.
     async fn page_jobs(
         &self,
         _namespace: Option<&Name>,
@@ -276,7 +279,7 @@ pub trait Transport: Send + Sync + 'static {
         Ok((Vec::new(), None))
     }
 
-    /// Lists the pods of a Job that are still there, consistently.
+    /// Performs a consistent list of a Job's remaining pods.
     async fn list_job_pods(
         &self,
         _namespace: &Name,
@@ -285,19 +288,19 @@ pub trait Transport: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// The fields that this version needs and that the CRDs on the server lack, as text for people. Empty if none is
-    /// missing. The default is for modelled servers without CRDs.
+    /// Returns a human-readable list of the required fields that the installed CRDs lack, or an
+    /// empty string. The default suits simulated servers without CRDs.
     async fn crds_lacking(&self) -> Result<String, Failure> {
         Ok(String::new())
     }
 
-    /// Reads the Lease of the election from the server itself. `None`: it does not exist.
+    /// Reads the election Lease, bypassing caches. Returns `None` if it does not exist.
     async fn get_lease(&self, at: &Address) -> Result<Option<LeaseObject>, Failure>;
 
     /// Creates the Lease.
     async fn create_lease(&self, at: &Address, record: &Record) -> Result<LeaseObject, Failure>;
 
-    /// Replaces exactly this version of the Lease.
+    /// Replaces the Lease if it is still at the version of `base`.
     async fn replace_lease(
         &self,
         at: &Address,
@@ -305,28 +308,29 @@ pub trait Transport: Send + Sync + 'static {
         record: &Record,
     ) -> Result<LeaseObject, Failure>;
 
-    /// Watches the Lease. The watch never ends.
+    /// Watches the Lease. The stream never ends.
     fn watch_lease(&self, at: &Address) -> BoxStream<'static, LeaseNews>;
 
-    /// Microseconds since 1970 on the server's clock, as far as its answers told.
+    /// Returns the server's time in microseconds since the Unix epoch, as estimated from its
+    /// responses.
     fn server_micros(&self) -> u64;
 }
 
-/// What the search for unlabelled pods and Jobs needs to know about an object.
+/// The metadata that the sweep for unlabelled pods and Jobs needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PodMetadata {
-    /// Its namespace.
+    /// The object's namespace.
     pub namespace: Name,
-    /// Its name.
+    /// The object's name.
     pub name: Name,
-    /// Its uid.
+    /// The object's uid.
     pub uid: Uid,
-    /// It asks for slots or locks.
+    /// Whether the object requests slots or locks.
     pub asks: bool,
-    /// It carries the label by which pods are watched.
+    /// Whether the object has the managed label.
     pub managed: bool,
-    /// It has labels. If it has none, a patch has to create the map of labels first.
+    /// Whether the object has any labels. If not, a patch must create the label map.
     pub labelled: bool,
-    /// It is the mirror of a static pod, which is never gated.
+    /// Whether the object is the mirror of a static pod, which is never gated.
     pub mirror: bool,
 }

@@ -1,5 +1,5 @@
-//! Helpers of [`super::kube_transport`]: paths, manifests of events, the meaning of status codes, and the conversion of a
-//! watcher's events into ours.
+//! Helpers for [`super::kube_transport`]: URL paths, event manifests, error classification and
+//! watch event conversion.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::client::random;
 use crate::election::{self, LeaseNews, LeaseObject};
 use crate::ledger::LimitKind;
 
-/// Longest name of an object, in bytes.
+/// Maximum length of an object name, in bytes.
 const NAME_BYTES_MAX: usize = 253;
-/// Length of what follows the object's name in the name of an event: a dot and sixteen digits.
+/// Length of an event name's suffix: a dot and 16 hex digits.
 const EVENT_SUFFIX_BYTES: usize = 17;
 
 pub(super) fn pod_metadata(object: PartialObjectMeta<DynamicObject>) -> PodMetadata {
@@ -36,10 +36,10 @@ pub(super) fn pod_metadata(object: PartialObjectMeta<DynamicObject>) -> PodMetad
     }
 }
 
-/// A new name for an event about an object. The object's name is cut if the whole would be too long for the API.
+/// Generates a unique event name from an object's name, truncating it to fit the API's limit.
 fn event_name(object: &str) -> String {
     let cut = object.get(..NAME_BYTES_MAX.saturating_sub(EVENT_SUFFIX_BYTES));
-    // The part before a dot has to end in a letter or digit.
+    // The character before the dot must be alphanumeric.
     let cut = cut.unwrap_or(object).trim_end_matches(['-', '.']);
     format!("{cut}.{:016x}", random::bits() >> 64)
 }
@@ -74,7 +74,8 @@ pub(super) fn event_manifest(event: &NewEvent, micros: u64) -> Value {
     })
 }
 
-/// Turns a watcher's events into ours. Only the parts of an object that are used are kept.
+/// Converts kube watcher events to [`Watched`], retaining only what `read` extracts from each
+/// object.
 pub(super) fn watched<K: Send + 'static>(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
     read: impl Fn(K) -> Result<Object, String> + Send + 'static,
@@ -95,13 +96,15 @@ pub(super) fn watched<K: Send + 'static>(
         .boxed()
 }
 
-/// Reads a Lease from an answer.
+/// Parses a Lease from a response.
 pub(super) fn lease(value: Value) -> Result<LeaseObject, Failure> {
     election::read(value).map_err(|unreadable| Failure::Unknown(unreadable.to_string()))
 }
 
-/// Turns the events of the watch of a Lease into news for the election. An event that does not show the new state of the
-/// Lease becomes [`LeaseNews::Doubt`]: the election then reads the Lease.
+/// Converts kube watcher events to [`LeaseNews`].
+///
+/// An event that does not carry the Lease's new state becomes [`LeaseNews::Doubt`], which makes the
+/// election read the Lease.
 pub(super) fn lease_news(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<DynamicObject>>> + Send + 'static,
 ) -> BoxStream<'static, LeaseNews> {
@@ -127,9 +130,11 @@ pub(super) fn namespace(object: DynamicObject) -> Object {
     Object::Namespace(name, translate::label_map(object.metadata.labels))
 }
 
-/// Whether an operator has confirmed, by a taint, that nothing runs on the node any more. Like Kubernetes itself, Sluice
-/// ignores the taint while the node is ready: it may have been forgotten after a repair, and then it says nothing about the
-/// pods that run there now.
+/// Returns whether an operator has confirmed, with the out-of-service taint, that nothing is
+/// running on the node.
+///
+/// Like Kubernetes, this ignores the taint while the node is ready: it may be left over from a
+/// repair, and is then no evidence about the pods running there now.
 pub(super) fn is_out_of_service(node: &Value) -> bool {
     let list = |path| node.pointer(path).and_then(Value::as_array);
     let mut taints = list("/spec/taints").into_iter().flatten();
@@ -172,7 +177,7 @@ pub(super) fn path(at: &Address) -> String {
     format!("{}/{}", collection(at), at.name)
 }
 
-/// The path at which an object is created.
+/// Returns the path of the object's collection, used to create it.
 pub(super) fn collection(at: &Address) -> String {
     let resource = resource(at.kind);
     let root = if resource.group.is_empty() {
@@ -187,18 +192,18 @@ pub(super) fn collection(at: &Address) -> String {
     }
 }
 
-/// Waits for an answer, but not longer than `patience`.
+/// Awaits a response, failing with [`Failure::Unknown`] after `timeout`.
 pub(super) async fn within<T>(
     patience: Duration,
     answer: impl Future<Output = T>,
 ) -> Result<T, Failure> {
     let answer = tokio::time::timeout(patience, answer).await;
-    answer.map_err(|_| Failure::Unknown(format!("none within {patience:?}")))
+    answer.map_err(|_| Failure::Unknown(format!("timed out after {patience:?}")))
 }
 
-/// What an answer says about whether the request was applied.
+/// Classifies an error by whether the request was applied.
 pub(super) fn failure(error: kube::Error) -> Failure {
-    // The server asks its webhooks before it writes anything, so this 500 is a refusal.
+    // Webhooks run before anything is persisted, so this 500 is a definite rejection.
     if let kube::Error::Api(status) = &error
         && status.code == 500
         && status.message.contains("failed calling webhook")
@@ -216,13 +221,14 @@ pub(super) fn failure(error: kube::Error) -> Failure {
     }
 }
 
-/// The same, after the pause that an overloaded server asks for. The request keeps its place in the lane during the pause,
-/// so that fewer requests are in flight.
+/// Like [`failure`], but first waits for the server's `Retry-After` delay.
+///
+/// The request holds its in-flight permit while waiting, which reduces the load on the server.
 pub(super) async fn heeded(error: kube::Error) -> Failure {
     if let kube::Error::Api(status) = &error
         && let Some(pause) = retry_after(status)
     {
-        // Servers ask for whole seconds. The random part keeps the requests from all coming back at the same time.
+        // `Retry-After` is in whole seconds; jitter avoids a thundering herd.
         tokio::time::sleep(pause.mul_f64(1.0 + fastrand::f64() / 4.0)).await;
     }
     failure(error)

@@ -1,26 +1,34 @@
-//! Decides what a candidate does next. Pure: it has no clock and no IO. The task passes in what was seen, and when.
+//! The leader election state machine. It is sans-IO: the task passes in observations and the time.
 //!
-//! The rules are those of client-go. A candidate leaves the record of another process alone for its duration, counted on
-//! *this* machine's monotonic clock from the moment the record was seen to change. The times in a record are never used.
-//! Every write is conditional on the version it was computed from. A mandate is counted from the moment the attempt
-//! *began*. So it ends before any other candidate may take over, even if answers are late or lost.
+//! The rules follow client-go. A candidate respects another process's record for that record's
+//! duration, measured on the *local* monotonic clock from when it observed the record change.
+//! Timestamps in the record are never used. Every write is conditional on the version it was
+//! computed from. A mandate is measured from the *start* of the attempt that won it, so it expires
+//! before another candidate can take over, even if responses are late or lost.
 //!
-//! Some rules go beyond client-go. A leader whose mandate ran out, because the API server was away or slow, stands again
-//! like any other candidate, in a new term. It gives up only when another process has the Lease. Records last longer while
-//! answers are slow. A process whose driver is hung neither renews the Lease nor stands for election. If the Lease is
-//! deleted, its leader creates it again immediately, and all others wait for a whole duration. Every new term has an epoch
-//! above all that any status shows. Two processes may have a mandate at the same time only if a person deletes the Lease
-//! just before a process starts, or twice within its duration, or empties the Lease while the answer to a candidate's write
-//! is on its way. Safety does not depend on mandates.
+//! Additions to client-go's rules:
 //!
-//! Tested in `decide_tests`, a table of cases, and in `histories`, with random histories of two candidates.
+//! - A leader whose mandate expires because the API server is slow or unavailable competes again
+//!   like any other candidate, for a new term. It gives up only when another process holds the
+//!   Lease.
+//! - The record's duration grows while responses are slow.
+//! - A process whose driver is hung neither renews nor acquires the Lease.
+//! - If the Lease is deleted, the leader recreates it immediately, and the others wait for a full
+//!   duration.
+//! - Each new term has a higher epoch than any status.
+//!
+//! Two processes can hold a mandate concurrently only if a user deletes the Lease just before a
+//! process starts, deletes it twice within one duration, or clears its holder while the response to
+//! a candidate's write is in flight. Safety does not depend on mandates.
+//!
+//! Tested by a case table in `decide_tests` and by random two-candidate histories in `histories`.
 
 use std::time::Duration;
 
 use super::record::{LeaseObject, Record};
 use super::timing::Timing;
 
-/// A moment on this machine's monotonic clock, as the time since a fixed start.
+/// A reading of the local monotonic clock, as an offset from a fixed start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Mono(pub Duration);
 
@@ -30,47 +38,47 @@ impl Mono {
     }
 }
 
-/// An epoch in the Lease is ignored if it is further than this above all other known epochs. So many terms would take more
-/// than a hundred years at one term a second, so the epoch cannot be real.
+/// An epoch in the Lease is ignored as implausible if it exceeds all other known epochs by more
+/// than this. At one term per second, that many terms would take over a century.
 const EPOCH_AHEAD_MAX: u64 = 1 << 32;
-/// Longest time that the record of another process is left alone, whatever duration it claims.
+/// Cap on how long another process's record is respected, whatever duration it claims.
 const FOREIGN_DURATION_MAX: Duration = Duration::from_secs(300);
 
-/// When a decision is made, on two clocks.
+/// The current time on the monotonic and wall clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Instants {
-    /// The clock for decisions.
+    /// Monotonic time, used for decisions.
     pub mono: Mono,
-    /// Microseconds since 1970, for people who read the Lease.
+    /// Microseconds since the Unix epoch, written to the Lease for information only.
     pub wall_micros: i64,
 }
 
-/// What a candidate knows about the Lease and about itself.
+/// A candidate's state, including its view of the Lease.
 #[derive(Clone, PartialEq, Debug)]
 pub struct State {
     identity: String,
     timing: Timing,
     seen: SeenLease,
-    /// The Lease has to be read before anything is decided from it.
+    /// Whether `seen` may be stale, so the Lease must be read before the next decision.
     must_read: bool,
-    /// Until then, only the leader may take the Lease.
+    /// Until this time, only the current holder may write the Lease.
     reserved_until: Mono,
-    /// No request is sent before then.
+    /// Earliest time for the next request.
     next_try: Mono,
     term: Option<Term>,
-    /// Greatest epoch ever seen in the Lease.
+    /// Highest epoch observed in the Lease.
     epoch_shown: u64,
-    /// Least epoch with which every status can be written.
+    /// Lowest epoch in which every status can be written.
     epoch_needed: u64,
     warm: bool,
     leaving: bool,
-    /// Its driver is not hung.
+    /// False while the driver is hung.
     works: bool,
-    /// How long the last request about the Lease took.
+    /// Latency of the last Lease request.
     took: Duration,
 }
 
-/// What is known of the Lease.
+/// The last observed state of the Lease.
 #[derive(Clone, PartialEq, Debug)]
 enum SeenLease {
     Unread,
@@ -78,20 +86,20 @@ enum SeenLease {
     Present(LeaseObject),
 }
 
-/// A term that was won.
+/// A term that this candidate has won.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Term {
     epoch: u64,
     acquired_micros: i64,
-    /// When the last successful attempt began.
+    /// Start time of the last successful attempt.
     renewed: Mono,
     until: Mono,
 }
 
-/// What to do next.
+/// The candidate's next action.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
-    /// Do nothing before this moment, unless there is news. `None` means to wait for news only.
+    /// Wait until this time or the next update. With `None`, wait only for an update.
     Wait(Option<Mono>),
     /// Read the Lease.
     Read,
@@ -99,36 +107,36 @@ pub enum Step {
     Create(Record),
     /// Replace this version of the Lease.
     Write(LeaseObject, Record),
-    /// The candidacy is over, for this reason. The process must not write any more.
+    /// Leave the election for this reason. The process must stop writing.
     StandDown(Loss),
 }
 
-/// Why a candidacy is over.
+/// The reason why a candidacy ended.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Loss {
     /// Another process holds the Lease.
-    #[error("the Lease is held by {0:?} now")]
+    #[error("the Lease is now held by {0:?}")]
     Taken(String),
-    /// The process itself left the election.
+    /// This process left the election voluntarily.
     #[error("the Lease was released")]
     Left,
 }
 
-/// How an attempt ended.
+/// The response to a Lease request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Answer {
-    /// The Lease as it was written.
+    /// The write succeeded. Holds the new version.
     Written(LeaseObject),
-    /// What a read found.
+    /// The result of a read; `None` if the Lease does not exist.
     Found(Option<LeaseObject>),
-    /// The Lease changed meanwhile, or was created or deleted.
+    /// The Lease was concurrently modified, created or deleted.
     Conflict,
-    /// No answer, or a refusal.
+    /// The request was rejected or got no response.
     Failed,
 }
 
 impl State {
-    /// A candidate that has not seen the Lease yet.
+    /// Creates a candidate that has not read the Lease yet.
     pub fn new(identity: String, timing: Timing) -> Self {
         Self {
             identity,
@@ -147,28 +155,30 @@ impl State {
         }
     }
 
-    /// Epoch and end of the last mandate; the end may be past.
+    /// Returns the epoch and expiry of the latest mandate, which may already have expired.
     pub fn mandate(&self) -> Option<(u64, Mono)> {
         self.term.map(|term| (term.epoch, term.until))
     }
 
-    /// The caches are complete: it may lead.
+    /// Records that the caches are synced, which allows this candidate to become leader.
     pub fn warmed(&mut self) {
         self.warm = true;
     }
 
-    /// Notes whether the driver works or is hung.
+    /// Records whether the driver is responsive (`true`) or hung (`false`).
     pub fn works(&mut self, works: bool) {
         self.works = works;
     }
 
-    /// Asks the candidate to release the Lease and leave.
+    /// Requests that the candidate release the Lease and leave the election.
     pub fn leave(&mut self) {
         self.leaving = true;
     }
 
-    /// Notes the lowest epoch in which every status can be written. If the epoch of a leader is lower, another process may
-    /// lead already, so the leader reads the Lease first.
+    /// Records the lowest epoch in which every status can be written.
+    ///
+    /// If the leader's epoch is lower, another process may already have taken over, so the leader
+    /// reads the Lease first.
     pub fn need_epoch(&mut self, needed: u64) {
         if needed <= self.epoch_needed {
             return;
@@ -179,7 +189,8 @@ impl State {
         }
     }
 
-    /// The watch showed a version of the Lease. It is ignored unless it is newer than the known one.
+    /// Handles a version of the Lease from the watch, ignoring it unless it is newer than the known
+    /// one.
     pub fn seen(&mut self, now: Mono, lease: LeaseObject) {
         match &self.seen {
             SeenLease::Present(known) if lease.version <= known.version => {}
@@ -188,12 +199,12 @@ impl State {
         }
     }
 
-    /// The watch lost sight of the Lease, or showed its deletion.
+    /// Forces a read of the Lease, after the watch was interrupted or reported a deletion.
     pub fn lost_sight(&mut self) {
         self.must_read = true;
     }
 
-    /// An attempt or a read that began at `started` has ended.
+    /// Handles the response to a read or write that was sent at `started`.
     pub fn answered(&mut self, started: Mono, now: Mono, answer: Answer) {
         self.took = now.0.saturating_sub(started.0);
         match answer {
@@ -225,7 +236,7 @@ impl State {
         });
     }
 
-    /// Notes the present state of the Lease.
+    /// Records the current state of the Lease.
     fn take(&mut self, now: Mono, lease: Option<LeaseObject>) {
         let known = match &self.seen {
             SeenLease::Present(known) => Some(known.version),
@@ -233,7 +244,7 @@ impl State {
         };
         let Some(lease) = lease else {
             if known.is_some() {
-                // The last record may have had a longer duration, and this process may not have seen it.
+                // The deleted record may have had a longer duration than the last one observed.
                 self.reserved_until = now.after(self.timing.longest());
             }
             self.seen = SeenLease::Absent;
@@ -268,7 +279,7 @@ impl State {
         above.saturating_add(1).max(self.epoch_needed)
     }
 
-    /// The record by which a term begins.
+    /// Builds the record that starts a new term.
     fn accession(&self, now: Instants, before: Option<&Record>) -> Record {
         let changes = u32::from(before.is_some_and(|before| before.holder != self.identity));
         let transitions = before.map_or(0, |before| before.transitions);
@@ -293,7 +304,7 @@ impl State {
     }
 }
 
-/// What this candidate does now.
+/// Returns the candidate's next action.
 pub fn decide(now: Instants, state: &State) -> Step {
     if !state.works && !state.leaving {
         return Step::Wait(Some(now.mono.after(state.timing.retry_period)));
@@ -326,7 +337,7 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
         SeenLease::Present(_) | SeenLease::Absent | SeenLease::Unread if state.leaving => {
             return Step::StandDown(Loss::Left);
         }
-        // The Lease was deleted or emptied, so the leader writes it again, in a new term.
+        // The Lease was deleted or its holder cleared, so reacquire it in a new term.
         SeenLease::Present(_) | SeenLease::Absent | SeenLease::Unread => {
             return not_before(mono).unwrap_or_else(|| state.take_over(now));
         }
@@ -338,7 +349,7 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
         ..own.record.clone()
     };
     if state.leaving {
-        // This is how client-go tells the other candidates that they need not wait.
+        // This is how client-go signals to the other candidates that they need not wait.
         let released = Record {
             holder: String::new(),
             duration_seconds: 1,
@@ -350,7 +361,8 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
     let (due, epoch) = if term.epoch < state.epoch_needed {
         (mono, state.next_epoch())
     } else if own.record.epoch != term.epoch {
-        // The epoch in the Lease was changed, by a restored backup or by a person. It has to match the statuses again.
+        // A restored backup or a user changed the Lease's epoch. Bring it in line with the statuses
+        // again.
         (
             mono,
             term.epoch.max(own.record.epoch.min(state.epoch_shown)),

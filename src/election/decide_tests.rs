@@ -1,4 +1,4 @@
-//! Tests of [`super::decide`]: cases one by one. Random histories are in `histories`.
+//! Table-driven tests of [`super::decide`]. Randomized tests are in `histories`.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn lease(version: u128, holder: &str, epoch: u64) -> LeaseObject {
     }
 }
 
-/// A warm candidate `a` that found this Lease at the beginning.
+/// Returns a synced candidate `a` whose initial read returned `found`.
 fn candidate(found: Option<LeaseObject>) -> State {
     let mut state = State::new("a".to_owned(), TIMING);
     state.warmed();
@@ -44,7 +44,8 @@ fn candidate(found: Option<LeaseObject>) -> State {
     state
 }
 
-/// Candidate `a` leads with version 5 of the Lease, by an attempt that began at 0.
+/// Returns candidate `a` as the leader, holding version 5 of the Lease from an attempt started at
+/// time 0.
 fn leader() -> State {
     let mut state = candidate(None);
     state.answered(mono(0), mono(100), Answer::Written(lease(5, "a", 1)));
@@ -72,7 +73,7 @@ fn summary(step: &Step) -> String {
     }
 }
 
-/// Changes a state before it decides.
+/// A mutation applied to the state before deciding.
 type Change = fn(&mut State);
 
 #[test]
@@ -96,7 +97,7 @@ fn the_next_step_in_each_situation() {
         ),
         ("no Lease", candidate(None), nothing, 0, "create a epoch 1"),
         (
-            "no Lease, statuses show epochs",
+            "no Lease, statuses have epochs",
             candidate(None),
             |it| it.need_epoch(6),
             0,
@@ -110,7 +111,7 @@ fn the_next_step_in_each_situation() {
             "write a on 3: epoch 5 transitions 1",
         ),
         (
-            "statuses are beyond the Lease",
+            "statuses have a higher epoch than the Lease",
             free(3),
             |it| it.need_epoch(9),
             0,
@@ -118,7 +119,7 @@ fn the_next_step_in_each_situation() {
         ),
         ("held", held(), nothing, 0, "wait until 15000"),
         (
-            "held until it is over",
+            "held, but expired",
             held(),
             nothing,
             15_000,
@@ -132,7 +133,7 @@ fn the_next_step_in_each_situation() {
             "wait until 24000",
         ),
         (
-            "an echo is no renewal",
+            "a repeated version is not a renewal",
             held(),
             |it| it.seen(mono(9_000), lease(3, "b", 4)),
             15_000,
@@ -146,7 +147,7 @@ fn the_next_step_in_each_situation() {
             "write a on 4: epoch 5 transitions 1",
         ),
         (
-            "deleted meanwhile: left alone for the longest duration there is",
+            "deleted meanwhile: waits for the maximum duration",
             held(),
             |it| {
                 it.answered(mono(9_000), mono(9_000), Answer::Found(None));
@@ -169,7 +170,7 @@ fn the_next_step_in_each_situation() {
             "read",
         ),
         (
-            "an accession that was applied and not answered",
+            "an acquisition that was applied but got no response",
             free(3),
             |it| {
                 it.answered(mono(0), mono(5_000), Answer::Failed);
@@ -183,7 +184,7 @@ fn the_next_step_in_each_situation() {
             "write a on 4: epoch 6 transitions 0",
         ),
         (
-            "an absurd epoch in the Lease",
+            "an implausible epoch in the Lease",
             candidate(Some(lease(3, "", u64::MAX))),
             nothing,
             0,
@@ -205,7 +206,7 @@ fn the_next_step_in_each_situation() {
             "read",
         ),
         (
-            "cannot renew in time: it stands again",
+            "cannot renew in time: competes again",
             leader(),
             |it| {
                 it.answered(mono(2_000), mono(7_000), Answer::Failed);
@@ -219,7 +220,7 @@ fn the_next_step_in_each_situation() {
             "write a on 5: epoch 2 transitions 0",
         ),
         (
-            "cannot renew in time, and another one has the Lease",
+            "cannot renew in time, and another candidate holds the Lease",
             leader(),
             |it| {
                 it.answered(mono(2_000), mono(7_000), Answer::Failed);
@@ -247,7 +248,7 @@ fn the_next_step_in_each_situation() {
             "wait until 2000",
         ),
         (
-            "its deadline counts from the beginning of the attempt",
+            "its deadline is measured from the start of the attempt",
             leader(),
             |it| {
                 it.answered(mono(2_000), mono(6_900), Answer::Written(lease(6, "a", 1)));
@@ -263,14 +264,14 @@ fn the_next_step_in_each_situation() {
             "read",
         ),
         (
-            "sees another holder",
+            "observes another holder",
             leader(),
             |it| it.seen(mono(500), lease(6, "b", 2)),
             500,
             "stand down: Taken(\"b\")",
         ),
         (
-            "an older version says nothing",
+            "an older version is ignored",
             leader(),
             |it| it.seen(mono(500), lease(4, "b", 0)),
             500,
@@ -284,14 +285,14 @@ fn the_next_step_in_each_situation() {
             "create a epoch 2",
         ),
         (
-            "a person emptied its Lease",
+            "a user cleared the holder",
             leader(),
             |it| it.seen(mono(500), lease(6, "", 1)),
             500,
             "write a on 6: epoch 2 transitions 1",
         ),
         (
-            "a restored Lease says less",
+            "a restored Lease has a lower epoch",
             leader(),
             |it| {
                 it.answered(mono(500), mono(500), Answer::Found(Some(lease(2, "a", 0))));
@@ -300,14 +301,14 @@ fn the_next_step_in_each_situation() {
             "write a on 2: epoch 1 transitions 0",
         ),
         (
-            "a status shows more: it reads first",
+            "a status has a higher epoch: reads first",
             leader(),
             |it| it.need_epoch(4),
             500,
             "read",
         ),
         (
-            "a status shows more, and it still leads",
+            "a status has a higher epoch, and it is still the leader",
             leader(),
             |it| {
                 it.need_epoch(4);
@@ -366,11 +367,11 @@ fn records_last_longer_while_answers_are_slow() {
     let (slow, _) = written(2_000, 5_000, lease(6, "a", 1).record);
     assert_eq!(slow.duration_seconds, 15 + 3 * 3);
     let (slower, until) = written(5_000, 13_000, slow);
-    assert_eq!(slower.duration_seconds, 15 + 15, "and no longer");
+    assert_eq!(slower.duration_seconds, 15 + 15, "the extension is capped");
     assert_eq!(
         until,
         mono(5_000 + 16_000),
-        "two thirds, from the beginning"
+        "two thirds of the duration, from the start of the attempt"
     );
     let (fast, until) = written(13_000, 13_010, slower);
     assert_eq!((fast.duration_seconds, until), (15, mono(13_000 + 20_000)));

@@ -1,6 +1,7 @@
-//! Tests random histories of two candidates for one Lease: requests are slow or lost, clocks run at different rates, and
-//! candidates pause or restart. Every step checks that there are never two mandates at the same time, and that epochs only
-//! grow.
+//! Property tests over random histories of two candidates and one Lease.
+//!
+//! Requests are delayed or lost, clocks drift, and candidates pause or restart. Every step asserts
+//! that at most one mandate is valid and that epochs only increase.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ fn mono(milliseconds: u64) -> Mono {
     Mono(Duration::from_millis(milliseconds))
 }
 
-/// A request on its way to the server.
+/// A request in flight to the server.
 #[derive(Clone, Debug)]
 struct Message {
     due: u64,
@@ -26,17 +27,17 @@ struct Message {
     step: Step,
 }
 
-/// A candidate with a clock of its own rate.
+/// A simulated candidate with a drifting clock.
 struct Player {
     state: State,
-    /// The speed of its clock, in percent.
+    /// Clock speed, in percent.
     rate: u64,
     flying: Option<Message>,
-    /// The answer on its way back.
+    /// The pending response: arrival time, request start time and result.
     answer: Option<(u64, Mono, Answer)>,
-    /// It is paused until then.
+    /// The process is paused until this time.
     asleep_until: u64,
-    /// How much of the server's history its watch has shown.
+    /// Number of versions from the server's history that the watch has delivered.
     shown: usize,
     stood_down: bool,
 }
@@ -66,7 +67,7 @@ impl Player {
     }
 }
 
-/// What may happen next.
+/// One step of a history.
 #[derive(Clone, Debug)]
 enum Act {
     Pass(u64),
@@ -79,7 +80,8 @@ enum Act {
     Empty,
 }
 
-/// A history with deletions of the Lease has no restarts: a process that starts right after a deletion cannot know of it.
+/// Generates steps. Deletions and restarts are never combined: a process that starts right after a
+/// deletion cannot detect it.
 fn act(deletions: bool) -> impl Strategy<Value = Act> {
     let who = 0..2_usize;
     let rare = match deletions {
@@ -106,7 +108,7 @@ fn act(deletions: bool) -> impl Strategy<Value = Act> {
     ])
 }
 
-/// One Lease and two candidates, at one moment of a history.
+/// The simulated state: one Lease and two candidates.
 struct Play {
     now: u64,
     version: u128,
@@ -156,7 +158,7 @@ impl Play {
         }
     }
 
-    /// Lets time pass. Requests and answers arrive when they are due.
+    /// Advances time, delivering requests and responses as they become due.
     fn pass(&mut self, milliseconds: u64) {
         let end = self.now + milliseconds;
         while self.now < end {
@@ -229,7 +231,7 @@ impl Play {
             Act::Pass(milliseconds) => self.pass(milliseconds),
             Act::Send(who, there, back) => self.send(who, there, back),
             Act::Lose(who) => {
-                // The answer never comes; the request may still arrive.
+                // The response is lost, but the request may still reach the server.
                 if let Some((due, _, answer)) = &mut self.players[who].answer {
                     *due = self.now;
                     *answer = Answer::Failed;
@@ -247,14 +249,15 @@ impl Play {
             Act::Sleep(who, long) => self.players[who].asleep_until = self.now + long,
             Act::Show(who) => self.show(who),
             Act::Restart(who) => self.restart(who),
-            // There is only one deletion. A candidate cannot notice a second one if it has not seen the Lease in between.
+            // Delete only once. A candidate cannot detect a second deletion unless it observed the
+            // Lease in between.
             Act::Delete if self.deleted => {}
             Act::Delete => {
                 self.deleted = true;
                 self.lease = None;
             }
-            // A person empties the Lease, but only when no process leads. A candidate that waits for an answer may be about
-            // to lead.
+            // A user clears the holder, but only while there is no leader. A candidate awaiting a
+            // response may be about to become one.
             Act::Empty => {
                 let quiet = |it: &Player| !it.may_write(self.now) && it.answer.is_none();
                 let crashed = self.players.iter().all(quiet);
@@ -305,7 +308,8 @@ impl Play {
         }
     }
 
-    /// Starts a new process in place of a candidate that crashed or stood down. The old one's last request still arrives.
+    /// Replaces a candidate that crashed or stood down with a new process. The old process's last
+    /// request still arrives.
     fn restart(&mut self, who: usize) {
         if let Some(message) = self.players[who].flying.take() {
             self.serve(message.step);
@@ -319,7 +323,8 @@ impl Play {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// Clocks run at 80 to 120 percent. That is safe because the lease duration is one and a half times the renew deadline.
+    /// Clocks run at 80 to 120 percent, which is safe because the lease duration is 1.5 times the
+    /// renew deadline.
     #[test]
     fn no_two_mandates_are_valid_at_once(
         rates in (80..=120_u64, 80..=120_u64),
@@ -331,7 +336,8 @@ proptest! {
         }
     }
 
-    /// After a deletion, a process that has seen the Lease waits for a whole duration before it creates the Lease again.
+    /// After a deletion, a process that has observed the Lease waits a full duration before
+    /// recreating it.
     #[test]
     fn no_two_mandates_are_valid_at_once_after_a_deletion(
         rates in (80..=120_u64, 80..=120_u64),
@@ -349,12 +355,12 @@ proptest! {
     }
 }
 
-/// Checks that leadership does change in such histories.
+/// Checks that leadership does change in this model, so that the properties are not vacuous.
 #[test]
 fn leadership_changes_several_times_in_a_history() {
     let mut play = Play::new([100, 100]);
     for round in 0..400 {
-        // The candidates take turns: while one of them acts, the other is paused and loses the Lease.
+        // The candidates alternate: while one acts, the other is paused and loses the Lease.
         let who = (round / 100) % 2;
         for act in [
             Act::Send(who, 10, 10),

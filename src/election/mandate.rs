@@ -1,36 +1,36 @@
-//! The mandate of a leader: the right to write, which ends by itself unless it is renewed.
+//! The leader's mandate: a permission to write that expires unless it is renewed.
 //!
-//! A write begins only while there is a mandate, and is cut off when the mandate ends without a renewal. Decides nothing;
-//! tested below and in `task_tests`.
+//! A write starts only under a valid mandate, and is cancelled if the mandate expires.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// How often a write that waits for a mandate checks whether there is one.
+/// Interval at which a blocked write polls for a mandate.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The right to write, for a while.
+/// A time-limited permission to write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Mandate {
-    /// Number of the term.
+    /// The term number.
     pub epoch: u64,
-    /// When it ends unless it is renewed before.
+    /// Expiry time, unless renewed first.
     pub until: Instant,
 }
 
-/// The mandate of this process, as all its tasks see it; `None` while it does not lead.
+/// A shared, read-only handle to this process's mandate, which is absent while it is not the
+/// leader.
 #[derive(Clone, Debug)]
 pub struct MandateSeen(watch::Receiver<Option<Mandate>>);
 
 impl MandateSeen {
-    /// Reads the mandate from this channel.
+    /// Creates a handle that reads the mandate from a watch channel.
     pub fn new(mandate: watch::Receiver<Option<Mandate>>) -> Self {
         Self(mandate)
     }
 
-    /// How much longer this process may write; `None` when it may not.
+    /// Returns the mandate's remaining time, or `None` if there is no valid mandate.
     pub fn left(&self) -> Option<Duration> {
         let until = self.0.borrow().as_ref()?.until;
         until
@@ -38,33 +38,36 @@ impl MandateSeen {
             .filter(|left| !left.is_zero())
     }
 
-    /// Waits until this process may write. It checks at fixed intervals, because a channel would wake many waiting tasks in
-    /// a random order, and a simulation must run the same way each time.
+    /// Waits until this process has a valid mandate.
+    ///
+    /// This polls because a channel would wake the waiting tasks in random order, and the
+    /// simulation must be deterministic.
     pub async fn begun(&self) {
         while self.left().is_none() {
             sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Waits until this process may not write any more.
+    /// Waits until this process no longer has a valid mandate.
     pub async fn ended(&self) {
         while let Some(left) = self.left() {
             sleep(left).await;
         }
     }
 
-    /// The epoch of the term, while there is one.
+    /// Returns the epoch of the latest term, if any.
     pub fn epoch(&self) -> Option<u64> {
         self.0.borrow().as_ref().map(|mandate| mandate.epoch)
     }
 
-    /// Waits until the mandate is won, renewed or lost. Never returns once the election has ended.
+    /// Waits until the mandate is won, renewed or lost. Never completes once the election has
+    /// ended.
     pub async fn changed(&mut self) {
         changed(&mut self.0).await;
     }
 }
 
-/// Waits until the value changes. Never returns once the sender is gone.
+/// Waits until the value changes. Never completes once the sender is dropped.
 pub(crate) async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     if receiver.changed().await.is_err() {
         std::future::pending::<()>().await;
@@ -87,7 +90,7 @@ mod tests {
             (Some(Duration::from_secs(10)), Some(3))
         );
         tokio::time::advance(Duration::from_secs(10)).await;
-        assert_eq!(seen.left(), None, "it need not be taken away");
+        assert_eq!(seen.left(), None, "it expires without being revoked");
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,20 +1,21 @@
-//! Leader election: one controller at a time works, and the others watch, so that their caches are warm.
+//! Lease-based leader election: one controller is active while the others keep their caches warm.
 //!
-//! **What it is for.** When a leader dies, another controller goes on, and controllers do not disturb each other's writes.
-//! Safety never depends on the election: what keeps a slot from being granted twice is compare-and-swap, the CRDs' rules,
-//! the attempt and the epoch (docs/internals/design.md, section 3).
+//! The election provides failover and keeps controllers from interfering with each other's writes.
+//! Safety never depends on it: double grants are prevented by compare-and-swap, the CRD validation
+//! rules, attempts and epochs (docs/internals/design.md, section 3).
 //!
-//! **How it is built.** [`decide`] is pure: what was seen of the Lease, this machine's monotonic clock and the settings go
-//! in, one [`Step`] comes out. [`stand`] is a thin task that carries steps out over a small trait, [`LeaseStore`]. The
-//! result is a [`Mandate`], the right to write for a limited time. This time is counted from the moment the attempt that
-//! won it *began*, and each writer checks the mandate first.
+//! [`decide`] is a pure function from the observed Lease, the local monotonic clock and the
+//! settings to a [`Step`]. [`stand`] is the task that executes those steps against a
+//! [`LeaseStore`]. The result is a [`Mandate`], a time-limited permission that every writer checks
+//! first. Its duration is measured from the *start* of the attempt that won it.
 //!
-//! **What it never does.** It never reads a clock of another machine: times in the Lease are for people. It
-//! never writes without compare-and-swap, and never acts as leader past the end of its mandate.
+//! The election never relies on another machine's clock; timestamps in the Lease are informational.
+//! Every write is a compare-and-swap, and a leader never acts after its mandate expires.
 //!
-//! The Lease is client-go's: `kubectl get lease` shows it, and a client-go elector on the same object
-//! would respect it. Tested by a table (`decide_tests`), by random histories of two candidates (`histories`), with a
-//! store in memory (`task_tests`), and on a real control plane (`tests/it/election`).
+//! The Lease is compatible with client-go: `kubectl get lease` displays it, and a client-go elector
+//! on the same object would respect it. Tested by a case table (`decide_tests`), random
+//! two-candidate histories (`histories`), an in-memory store (`task_tests`), and on a real control
+//! plane (`tests/it/election.rs`).
 
 mod decide;
 mod heartbeat;

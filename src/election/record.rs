@@ -1,52 +1,52 @@
-//! Converts between the Lease object and the record of the election in it.
+//! Converts between a Lease object and the election record that it stores.
 //!
-//! Fields and meanings are client-go's (`holderIdentity`, `leaseDurationSeconds`, `acquireTime`, `renewTime`,
-//! `leaseTransitions`); our epoch is an annotation beside them. What others have written on the object is kept. Decides
-//! nothing; tested below and against a real server.
+//! The fields have client-go's semantics (`holderIdentity`, `leaseDurationSeconds`, `acquireTime`,
+//! `renewTime`, `leaseTransitions`), and the epoch is stored in an annotation. Fields written by
+//! others are preserved.
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-/// Annotation of the Lease that keeps the epoch.
+/// The Lease annotation that stores the epoch.
 pub const EPOCH_ANNOTATION: &str = "sluice.dev/epoch";
 
-/// What the Lease says about the election.
+/// The leader election record stored in the Lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
-    /// Identity of the leader. Empty if there is none, because the last leader released the Lease.
+    /// The leader's identity. Empty if the last leader released the Lease.
     pub holder: String,
-    /// How long others leave the record alone after they saw it change, in seconds.
+    /// How long other candidates wait after observing a change to the record, in seconds.
     pub duration_seconds: u32,
-    /// When the holder began, in microseconds since 1970 on its clock; for people.
+    /// When the holder acquired the Lease, in microseconds since the Unix epoch. Informational.
     pub acquired_micros: i64,
-    /// When it last renewed, likewise; for people.
+    /// When the holder last renewed the Lease, in microseconds since the Unix epoch. Informational.
     pub renewed_micros: i64,
-    /// How often the holder changed.
+    /// Number of times the holder has changed.
     pub transitions: u32,
-    /// Number of the term; 0 when the Lease shows none.
+    /// The term number, or 0 if the Lease has none.
     pub epoch: u64,
 }
 
-/// A version of the Lease.
+/// One version of the Lease.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LeaseObject {
-    /// Its resourceVersion.
+    /// The `resourceVersion`.
     pub version: u128,
-    /// What it says about the election.
+    /// The election record.
     pub record: Record,
-    /// The whole object as it was read, so that a write keeps what is not ours; null in a model.
+    /// The full object as read, so that a write preserves other fields. Null in simulations.
     pub rest: Value,
 }
 
-/// Why an object is no Lease that can be used.
+/// An error for a Lease that cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "the Lease cannot be read: metadata.resourceVersion {0:?} is no number; delete the Lease, it is made anew"
+    "failed to parse the Lease: metadata.resourceVersion {0:?} is not a number; delete the Lease so that it is recreated"
 )]
 pub struct Unreadable(String);
 
-/// Reads a Lease. Fields that are missing or invalid count as empty, so a Lease without a valid holder belongs to no
-/// process.
+/// Parses a Lease. Missing or invalid fields are treated as empty, so a Lease without a valid
+/// holder is unowned.
 pub fn read(rest: Value) -> Result<LeaseObject, Unreadable> {
     let text = |pointer: &str| {
         rest.pointer(pointer)
@@ -86,7 +86,8 @@ pub fn read(rest: Value) -> Result<LeaseObject, Unreadable> {
     })
 }
 
-/// The Lease as it will be written: this record on top of the version it was computed from, or a new object.
+/// Builds the Lease to write: `record` applied on top of `base`, or a new object if there is no
+/// base.
 pub fn manifest(namespace: &str, name: &str, base: Option<&LeaseObject>, record: &Record) -> Value {
     let mut metadata = match base {
         Some(base) => object(base.rest.get("metadata")),
@@ -105,7 +106,7 @@ pub fn manifest(namespace: &str, name: &str, base: Option<&LeaseObject>, record:
     metadata.insert("annotations".to_owned(), Value::Object(annotations));
     let mut spec = object(base.and_then(|base| base.rest.get("spec")));
     spec.insert("holderIdentity".to_owned(), json!(record.holder));
-    // The API takes no duration of zero.
+    // The API rejects a duration of zero.
     let duration_seconds = record.duration_seconds.max(1);
     spec.insert("leaseDurationSeconds".to_owned(), json!(duration_seconds));
     spec.insert("acquireTime".to_owned(), time(record.acquired_micros));

@@ -1,7 +1,9 @@
-//! The task around [`decide`]: it watches the Lease, carries out steps, and publishes the mandate. It wakes up when there
-//! is news, and at the moment that the last decision named. It never polls.
+//! The task that drives [`decide`]: watches the Lease, executes each step and publishes the
+//! mandate.
 //!
-//! The only decision here is how long a request may take. Tested in `task_tests` with a store in memory and a paused clock.
+//! It never polls, and wakes only on an update or at the deadline from the last decision. Its only
+//! policy is the request timeout. Tested in `task_tests` with an in-memory store and a paused
+//! clock.
 
 use std::time::Duration;
 
@@ -18,68 +20,72 @@ use super::mandate::{Mandate, changed};
 use super::record::{LeaseObject, Record};
 use super::timing::Timing;
 
-/// How long a request about the Lease may take. If every answer takes three seconds, a request over a new connection takes
-/// six.
+/// Timeout for a Lease request. With a latency of three seconds, a request on a new connection
+/// takes six.
 const PATIENCE: Duration = Duration::from_secs(7);
 
-/// How a request about the Lease failed.
+/// An error from a Lease request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LeaseFailure {
-    /// It changed meanwhile, or was created or deleted.
+    /// The Lease was concurrently modified, created or deleted.
     #[error("conflict: {0}")]
     Conflict(String),
-    /// Anything else; it may or may not be applied.
+    /// Any other error. A write may or may not have been applied.
     #[error("{0}")]
     Failed(String),
 }
 
-/// What a watch of the Lease shows.
+/// A watch event for the Lease.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LeaseNews {
-    /// A version of it.
+    /// A version of the Lease.
     Seen(LeaseObject),
-    /// The Lease may have changed in a way that the watch does not show (deleted, or listed again), so it has to be read.
+    /// The known state may be stale (the Lease was deleted, or the watch relisted), so the Lease
+    /// must be read.
     Doubt,
 }
 
-/// The one Lease of an election. Each call is one request, never repeated.
+/// Storage for the election's Lease. Each call makes one request and is never retried.
 #[async_trait]
 pub trait LeaseStore: Send + Sync + 'static {
-    /// Reads it from the server itself.
+    /// Reads the Lease, bypassing caches.
     async fn get(&self) -> Result<Option<LeaseObject>, LeaseFailure>;
-    /// Creates it; a conflict if it exists.
+    /// Creates the Lease. Fails with a conflict if it already exists.
     async fn create(&self, record: &Record) -> Result<LeaseObject, LeaseFailure>;
-    /// Replaces exactly this version of it.
+    /// Replaces the Lease if it is still at the version of `base`.
     async fn replace(
         &self,
         base: &LeaseObject,
         record: &Record,
     ) -> Result<LeaseObject, LeaseFailure>;
-    /// Watches it. The stream should not end; if it does, the watch is started again.
+    /// Watches the Lease. The stream should not end; if it does, the watch is restarted.
     fn watch(&self) -> BoxStream<'static, LeaseNews>;
-    /// Microseconds since 1970, for people who read the Lease.
+    /// Returns the time to record in the Lease, in microseconds since the Unix epoch.
+    /// Informational.
     fn wall_micros(&self) -> i64;
 }
 
 /// The identity, settings and channels of a candidate.
 pub struct Candidate {
-    /// Identity of the process. No two processes may have the same one.
+    /// The process's identity, which must be unique.
     pub identity: String,
-    /// The times of the election.
+    /// Lease duration, renew deadline and retry period.
     pub timing: Timing,
-    /// Its caches are complete: it may lead.
+    /// True once the caches are synced, which allows the candidate to become leader.
     pub warm: watch::Receiver<bool>,
-    /// Least epoch with which every status can be written.
+    /// Lowest epoch in which every status can be written.
     pub needed: watch::Receiver<u64>,
-    /// True once the candidate has to release the Lease and leave.
+    /// True once the candidate must release the Lease and leave the election.
     pub leave: watch::Receiver<bool>,
-    /// Shows whether its driver works or is hung.
+    /// Indicates whether the driver is hung.
     pub heartbeat: Heartbeat,
-    /// The channel to which its mandate is sent.
+    /// The channel on which the mandate is published.
     pub mandate: watch::Sender<Option<Mandate>>,
 }
 
-/// Stands for election, leads and renews, until it has lost or left. When this returns the mandate is gone.
+/// Runs the leader election: acquires and renews the Lease until the candidate loses it or leaves.
+///
+/// The mandate is cleared before this returns.
 pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
     let start = Instant::now();
     let clock = || Instants {
@@ -95,7 +101,7 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
             let age = candidate.heartbeat.age();
             error!(
                 ?age,
-                "the driver is hung: this process neither renews the Lease nor stands for election"
+                "the driver is hung; this process will not renew or acquire the Lease until it recovers"
             );
         }
         worked = works;
@@ -121,7 +127,7 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
                 continue;
             }
         };
-        // A moment too far to be represented is as good as none.
+        // Treat a deadline that overflows the clock as no deadline.
         let wake = until.and_then(|Mono(until)| start.checked_add(until));
         tokio::select! {
             biased;
@@ -129,7 +135,7 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
                 Some(LeaseNews::Seen(lease)) => state.seen(clock().mono, lease),
                 Some(LeaseNews::Doubt) => state.lost_sight(),
                 None => {
-                    warn!("the watch of the Lease ended, and is begun anew");
+                    warn!("Lease watch ended; restarting it");
                     news = store.watch();
                     state.lost_sight();
                     tokio::time::sleep(candidate.timing.retry_period).await;
@@ -162,15 +168,15 @@ async fn carry_out(store: &impl LeaseStore, step: Step) -> Answer {
     match timeout(PATIENCE, request).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(LeaseFailure::Conflict(message))) => {
-            debug!(error = %message, "the Lease changed meanwhile");
+            debug!(error = %message, "Lease was modified concurrently");
             Answer::Conflict
         }
         Ok(Err(LeaseFailure::Failed(message))) => {
-            warn!(error = %message, "a request about the Lease failed; may this account get, create and update it?");
+            warn!(error = %message, "Lease request failed; check that this account has get, create and update permission on it");
             Answer::Failed
         }
         Err(_) => {
-            warn!("a request about the Lease was not answered within {PATIENCE:?}");
+            warn!(timeout = ?PATIENCE, "Lease request timed out");
             Answer::Failed
         }
     }
@@ -185,6 +191,6 @@ fn show(mandate: &watch::Sender<Option<Mandate>>, state: &State, start: Instant)
     if let Some(next) = next
         && before != Some(next.epoch)
     {
-        info!(epoch = next.epoch, "this process leads");
+        info!(epoch = next.epoch, "elected as leader");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of [`super::stand`]: candidates on a Lease in memory, with a clock that is moved by hand.
+//! Tests of [`super::stand`] with an in-memory Lease and a paused clock.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
-/// A Lease in memory, with switches for what goes wrong.
+/// An in-memory Lease store with fault injection.
 #[derive(Clone, Default)]
 struct Memory(Arc<Mutex<Inner>>);
 
@@ -208,7 +208,11 @@ async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later()
     store.0.lock().unwrap().away = true;
     let seen = MandateSeen::new(first.mandate.clone());
     seen.ended().await;
-    assert_eq!(Instant::now(), until, "not later, and no earlier");
+    assert_eq!(
+        Instant::now(),
+        until,
+        "the mandate expires exactly at its deadline"
+    );
     tokio::time::sleep(Duration::from_secs(90)).await;
     assert!(seen.left().is_none());
     store.0.lock().unwrap().away = false;
@@ -294,7 +298,7 @@ async fn a_status_with_a_higher_epoch_raises_the_epoch_of_the_leader() {
         .await;
     assert_eq!(raised.unwrap().unwrap().epoch, 9);
     assert_eq!(store.record().epoch, 9);
-    // When the Lease says that another process leads, the candidacy is over.
+    // The candidacy ends once another process holds the Lease.
     let rival = Record {
         holder: "b".to_owned(),
         ..store.record()

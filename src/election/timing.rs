@@ -1,53 +1,54 @@
-//! The times of the election: client-go's three times, the rules that they have to obey, and how they grow while the API
-//! server answers slowly. Decides nothing; tested in `decide_tests`.
+//! Leader election timing: client-go's three settings, their constraints, and how they adapt to a
+//! slow API server.
 //!
-//! Safety does not depend on these times, so the defaults are short: the next leader begins three seconds after the last
-//! one died. A leader whose renewals take long writes a record that others leave alone for longer.
+//! Safety does not depend on these values, so the defaults are short: failover takes three seconds.
+//! A leader whose renewals are slow writes a longer duration into its record. Tested in
+//! `decide_tests`.
 
 use std::time::Duration;
 
-/// After a conflict, the pause before the Lease is read again is the retry period divided by this number.
+/// The delay before rereading the Lease after a conflict is the retry period divided by this.
 const CONFLICT_PAUSE_DIVISOR: u32 = 20;
-/// The time that the last answer took is added this many times to the duration of the next record. The mandate lasts two
-/// thirds of that duration: until the answer after the next one, with some room.
+/// This multiple of the last request's latency is added to the next record's duration. The mandate
+/// lasts two thirds of that duration, which covers the next two responses with some margin.
 const SLOW_ANSWERS_ALLOWED: u32 = 3;
-/// Longest time that slow answers add to the duration of a record.
+/// Maximum time that latency can add to a record's duration.
 const STRETCH_MAX: Duration = Duration::from_secs(15);
 
-/// The times of the election.
+/// Leader election timing settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
-    /// How long others leave a record alone after they saw it change.
+    /// How long other candidates wait after observing a change to the record.
     pub lease_duration: Duration,
-    /// How long a leader may act, counted from the beginning of its last successful attempt. After that, it has to win the
-    /// election again.
+    /// How long a leader may act, measured from the start of its last successful attempt. After
+    /// that it must win the election again.
     pub renew_deadline: Duration,
-    /// Pause between attempts.
+    /// Interval between attempts.
     pub retry_period: Duration,
 }
 
-/// Why these times cannot be used.
+/// An error for invalid [`Timing`] settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TimingError {
-    /// The deadline is not below the duration.
+    /// The renew deadline is not shorter than the lease duration.
     #[error(
-        "the renew deadline ({0:?}) must be shorter than the lease duration ({1:?}): a leader must stop before another begins; lower --renew-deadline-seconds or raise --lease-duration-seconds"
+        "the renew deadline ({0:?}) must be shorter than the lease duration ({1:?}) so that a leader stops before the next one starts; lower --renew-deadline-seconds or raise --lease-duration-seconds"
     )]
     Deadline(Duration, Duration),
-    /// The retry period leaves no time for a second attempt.
+    /// The retry period is zero, or leaves no time for a second attempt.
     #[error(
-        "the retry period ({0:?}) times 1.2 must be shorter than the renew deadline ({1:?}), and not zero; set --retry-period-seconds accordingly"
+        "the retry period ({0:?}) must be nonzero, and 1.2 times its value must be shorter than the renew deadline ({1:?}); adjust --retry-period-seconds"
     )]
     Period(Duration, Duration),
-    /// The Lease keeps whole seconds.
+    /// The lease duration is not a positive whole number of seconds.
     #[error(
-        "the lease duration ({0:?}) must be whole seconds, at least one: the Lease keeps no others"
+        "the lease duration ({0:?}) must be a whole number of seconds, at least 1, because the Lease stores only whole seconds"
     )]
     Whole(Duration),
 }
 
 impl Timing {
-    /// Checks that a leader stops before another begins.
+    /// Validates the settings, ensuring that a leader stops before the next one starts.
     pub fn checked(self) -> Result<Self, TimingError> {
         let Self {
             lease_duration,
@@ -68,7 +69,7 @@ impl Timing {
         Ok(self)
     }
 
-    /// The duration that a record gets if the last answer took this long.
+    /// Returns the duration for the next record, given the last request's latency.
     pub(super) fn duration_seconds(self, took: Duration) -> u32 {
         let stretch = took.saturating_mul(SLOW_ANSWERS_ALLOWED).min(STRETCH_MAX);
         let seconds = self
@@ -78,12 +79,13 @@ impl Timing {
         u32::try_from(seconds).unwrap_or(u32::MAX)
     }
 
-    /// The longest duration that a record can have.
+    /// Returns the maximum duration of a record.
     pub(super) fn longest(self) -> Duration {
         self.lease_duration.saturating_add(STRETCH_MAX)
     }
 
-    /// How long the writer of a record with this duration may lead. It is always the same part of the duration.
+    /// Returns the length of the mandate for a record with this duration, which is always the same
+    /// fraction of it.
     pub(super) fn mandate(self, duration_seconds: u32) -> Duration {
         let lease_seconds = u32::try_from(self.lease_duration.as_secs()).unwrap_or(u32::MAX);
         self.renew_deadline.saturating_mul(duration_seconds) / lease_seconds.max(1)

@@ -1,34 +1,34 @@
-//! The text of `caBundle`: the certificates of all replicas, one after the other, each below a line that names its replica
-//! and says until when it is valid. PEM allows such lines, and API servers skip them.
+//! Parses and updates the `caBundle`, which concatenates the certificates of all replicas.
 //!
-//! Each replica adds its own certificate and removes those that are not needed any more. A certificate without such a line
-//! is removed too, because no replica has its key. Pure; tested below.
+//! Each certificate is preceded by a header line with its replica and expiry. PEM allows such
+//! lines, and API servers ignore them. Each replica adds its own certificate and prunes those that
+//! are no longer needed, including any without a header, since no replica has the key for them.
 
 use k8s_openapi::jiff::Timestamp;
 
-/// What the line above a certificate begins with.
+/// Prefix of a header line.
 const LINE: &str = "sluice: replica ";
-/// What stands between the name of the replica and the time.
+/// Separator between the replica name and the expiry in a header line.
 const UNTIL: &str = " until ";
 /// The last line of a certificate.
 const END: &str = "-----END CERTIFICATE-----";
-/// Maximum number of certificates that are kept for one replica: the one it serves, and the one it is about to serve.
+/// Maximum number of certificates per replica: the current one and its successor.
 const OF_ONE_REPLICA_MAX: usize = 2;
-/// Maximum number of certificates that are kept in all. The chart allows ten replicas.
+/// Maximum total number of certificates. The chart allows ten replicas.
 const ENTRIES_MAX: usize = 64;
 
-/// A certificate in the list.
+/// A certificate in the bundle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Entry {
-    /// Which replica has the key.
+    /// The replica that has the private key.
     pub(super) replica: String,
-    /// The certificate is valid until then.
+    /// Expiry time.
     pub(super) until: Timestamp,
-    /// The certificate.
+    /// The PEM-encoded certificate.
     pub(super) pem: String,
 }
 
-/// The list with the replica's own certificate, and without those that are not needed any more.
+/// Returns the bundle with `own` added and obsolete certificates removed.
 pub(super) fn with(present: &str, own: &Entry, now: Timestamp) -> String {
     let mut entries = trimmed(read(present), now);
     if !entries.contains(own) {
@@ -38,7 +38,7 @@ pub(super) fn with(present: &str, own: &Entry, now: Timestamp) -> String {
     entries.iter().map(write).collect()
 }
 
-/// The newest valid certificates. The newest are last in the list, because each was added at the end.
+/// Retains the newest unexpired certificates. Entries are appended, so the newest are last.
 fn trimmed(entries: Vec<Entry>, now: Timestamp) -> Vec<Entry> {
     let mut kept: Vec<Entry> = Vec::new();
     for entry in entries.into_iter().rev() {
@@ -61,7 +61,7 @@ fn write(entry: &Entry) -> String {
     format!("{LINE}{replica}{UNTIL}{until}\n{}\n", pem.trim())
 }
 
-/// Reads the certificates that have such a line.
+/// Parses the certificates that have a header line.
 fn read(text: &str) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut rest = text;
@@ -73,7 +73,7 @@ fn read(text: &str) -> Vec<Entry> {
         let Some((replica, until)) = line.split_once(UNTIL) else {
             continue;
         };
-        // If another such line comes before the end of the certificate, this line has lost its certificate.
+        // A header followed by another header before the end marker has no certificate.
         let own = below.split(LINE).next().unwrap_or_default();
         let (Ok(until), Some((pem, _))) = (until.parse(), own.split_once(END)) else {
             continue;
@@ -115,7 +115,7 @@ mod tests {
         let one = with("", &entry("a", 72), at(0));
         let both = with(&one, &entry("b", 72), at(0));
         assert_eq!(names(&both), [("a".to_owned(), 72), ("b".to_owned(), 72)]);
-        // Nothing is left to be written for either replica.
+        // Neither replica has anything further to write.
         for own in [entry("a", 72), entry("b", 72)] {
             assert_eq!(with(&both, &own, at(1)), both);
         }
@@ -129,7 +129,7 @@ mod tests {
         assert!(!old.contains("foreign"), "{old}");
         let now = with(&old, &entry("a", 73), at(1));
         assert_eq!(names(&now), [("a".to_owned(), 73)]);
-        // An entry without a certificate, one with an invalid time, and one that is empty.
+        // Malformed entries: no certificate, an invalid expiry, and an empty header.
         let broken = format!(
             "{LINE}x{UNTIL}{}\n{LINE}y{UNTIL}never\n{END}\n{LINE}",
             at(9)

@@ -1,5 +1,7 @@
-//! Makes a key and a self-signed certificate in memory, for one server. API servers trust the certificate because it is in
-//! `caBundle`. It cannot sign other certificates.
+//! Generates an in-memory key and self-signed certificate for one server.
+//!
+//! API servers trust the certificate because it is in `caBundle`. It cannot sign other
+//! certificates.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,26 +12,26 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{self, ServerConfig};
 
-/// How long a certificate is valid. The next one is made long before this time is over.
+/// Certificate lifetime. Renewal happens well before expiry.
 const VALID: Duration = Duration::from_secs(3 * 24 * 3_600);
-/// A certificate is valid from this long before it was made, for API servers whose clocks are behind.
+/// How far `notBefore` is backdated, to tolerate API servers with slow clocks.
 const VALID_BEFORE: Duration = Duration::from_secs(3_600);
 
-/// Why there is no certificate. With a valid host name, none of this happens.
+/// An error while creating a certificate. Not expected with a valid host name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CertificateError {
-    /// It could not be made.
+    /// Generating the key or certificate failed.
     #[error("{0}")]
     Unmakeable(#[from] rcgen::Error),
-    /// It cannot be served.
+    /// rustls rejected the certificate.
     #[error("{0}")]
     Unusable(#[from] rustls::Error),
-    /// The clock shows a time that is out of range.
+    /// The current time is out of range.
     #[error("the time is out of range: {0}")]
     Time(#[from] k8s_openapi::jiff::Error),
 }
 
-/// A certificate, and what a server needs to serve it.
+/// A certificate and the TLS configuration that serves it.
 pub(super) struct Certificate {
     pub(super) pem: String,
     pub(super) until: Timestamp,
@@ -37,7 +39,7 @@ pub(super) struct Certificate {
 }
 
 impl Certificate {
-    /// Makes one for a host.
+    /// Generates a certificate for `host`.
     pub(super) fn new(host: &str, now: Timestamp) -> Result<Self, CertificateError> {
         let (from, until) = (
             now.checked_sub(VALID_BEFORE)?,
@@ -80,7 +82,7 @@ mod tests {
         assert_eq!(one.until.as_second() - now.as_second(), 259_200);
         assert!(one.pem.starts_with("-----BEGIN CERTIFICATE-----"));
         let other = Certificate::new("sluice-webhook.sluice-system.svc", now).unwrap();
-        assert_ne!(one.pem, other.pem, "each has a key of its own");
+        assert_ne!(one.pem, other.pem, "each certificate has a distinct key");
         assert!(Certificate::new("not a host ü", now).is_err());
     }
 }

@@ -1,21 +1,22 @@
-//! The admission webhook: what the chart's mutating policies do, for clusters that do not serve such policies.
+//! The mutating admission webhook: a fallback for the chart's mutating policies on clusters that do
+//! not support them.
 //!
 //! ```text
 //!   API server ── pod with our annotations ──► server ──► review ──► mutate (pure: object in, JSON patch out)
 //!        ▲
-//!        └── caBundle of the MutatingWebhookConfiguration ◄── trust ◄── certificate, bundle
+//!        └── caBundle of the MutatingWebhookConfiguration ◄── ca_injector ◄── certificate, ca_bundle
 //! ```
 //!
-//! It runs in every replica of the controller, whether it leads or not. It reads no limits, keeps nothing, and never
-//! refuses a pod: refusals are the work of the validating policies, which every supported cluster has. Which objects it
-//! is called for is decided by the API server, from the match conditions of the configuration (the chart takes them
-//! from the policies themselves).
+//! The webhook runs in every controller replica, leader or not. It is stateless, reads no limits,
+//! and never denies a pod; that is left to the validating policies, which every supported cluster
+//! has. The API server selects the objects to send using the configuration's match conditions,
+//! which the chart copies from the policies.
 //!
-//! Its key and certificate exist in memory only. The certificate is self-signed and is added to `caBundle`, so there is no
-//! Secret and nothing to renew by hand.
+//! The key and certificate exist only in memory. The certificate is self-signed and injected into
+//! `caBundle`, so there is no Secret and nothing to renew manually.
 //!
-//! Tested by unit tests beside the code, and on real API servers by `tests/it/policies`, where the same cases run against
-//! the policies and against this webhook.
+//! `tests/it/policies` runs the same cases against both the policies and this webhook on real API
+//! servers.
 
 mod bundle;
 mod certificate;
@@ -37,24 +38,24 @@ use tracing::info;
 use crate::client::ServerClock;
 use crate::listen::listen;
 
-/// How long a webhook goes on serving after it was told to stop. By then, every node has removed its address from the
-/// Service.
+/// How long the webhook keeps serving after shutdown begins, so that every node can remove its
+/// address from the Service.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// Settings of the webhook.
+/// Webhook configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where it is served.
+    /// The listen address.
     pub address: SocketAddr,
-    /// The `MutatingWebhookConfiguration` by which API servers know it.
+    /// Name of the `MutatingWebhookConfiguration` that registers the webhook.
     pub configuration: String,
-    /// The name by which API servers call it: `SERVICE.NAMESPACE.svc`.
+    /// The DNS name that API servers call: `SERVICE.NAMESPACE.svc`.
     pub host: String,
-    /// Name of this replica, in the list of certificates.
+    /// Name that identifies this replica in `caBundle`.
     pub replica: String,
 }
 
-/// A webhook that is served. Dropping it ends it.
+/// A running webhook server. Dropping it stops the server.
 pub struct Webhook {
     trusted: watch::Receiver<bool>,
     stopping: watch::Sender<bool>,
@@ -62,10 +63,11 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// Binds the address and serves from now on.
+    /// Binds the address and starts serving.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    ///
+    /// Returns an error if the address cannot be bound.
     pub async fn start(
         settings: Settings,
         client: Client,
@@ -91,13 +93,14 @@ impl Webhook {
         })
     }
 
-    /// Becomes true when every API server has had the time to learn its certificate, or when no configuration
-    /// makes them call the webhook. It stays true.
+    /// Returns a receiver that becomes true once the certificate has had time to reach every API
+    /// server, or if no configuration registers the webhook. It never reverts to false.
     pub fn trusted(&self) -> watch::Receiver<bool> {
         self.trusted.clone()
     }
 
-    /// Goes on serving for a while, so that no request goes to an address at which nothing listens any more.
+    /// Keeps serving for a grace period before stopping, so that no request is routed to a closed
+    /// port.
     pub async fn linger(self) {
         self.stopping.send_replace(true);
         tokio::time::sleep(LINGER).await;

@@ -1,8 +1,8 @@
-//! What the webhook changes: three pure functions from an object to a JSON patch. Each does the mutation of the chart's
-//! policy of the same name (`charts/sluice/templates/admission`), and no more: the conditions of those policies are
-//! checked by the API server before it calls.
+//! The webhook's mutations of pods and claims, as pure functions from an object to a JSON patch.
 //!
-//! Each function changes nothing when it is called again on its own result.
+//! Each function mirrors the chart policy of the same name (`charts/sluice/templates/admission`).
+//! The API server evaluates the policy's match conditions before calling the webhook. All mutations
+//! are idempotent.
 
 use serde_json::{Value, json};
 
@@ -10,11 +10,13 @@ use crate::api::names;
 use crate::controller::translate::{add, metadata_path, remove};
 use crate::controller::transport::PatchOperation;
 
-/// Maximum number of digits of an attempt that can be raised. A longer attempt stays as it is.
+/// Maximum number of digits in an attempt that can be raised. Longer values are left unchanged.
 const ATTEMPT_DIGITS_MAX: usize = 9;
 
-/// The policy "gate": a pod that asks for slots or locks gets our scheduling gate and our label. If the pod was copied from
-/// an exported one, the record of the old grant is removed, and so is the node on which the old pod ran.
+/// The "gate" policy: adds the scheduling gate and managed label to a pod that requests slots or
+/// locks.
+///
+/// If the pod is a copy of an exported one, also removes the old grant record and node name.
 pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     let mut patch = without_record(pod, &names::CONTROLLER_ANNOTATIONS);
     let finalizers = pod.pointer("/metadata/finalizers");
@@ -39,7 +41,7 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     patch
 }
 
-/// Adds our scheduling gate, if the pod does not have it.
+/// Returns an operation that adds the scheduling gate, if the pod lacks it.
 fn missing_gate(pod: &Value) -> Option<PatchOperation> {
     let gate = json!({"name": names::GATE});
     let gates = pod.pointer("/spec/schedulingGates");
@@ -50,7 +52,7 @@ fn missing_gate(pod: &Value) -> Option<PatchOperation> {
     }
 }
 
-/// Removes those annotations in `record` that the object has.
+/// Returns operations that remove the annotations listed in `record`, where present.
 pub(super) fn without_record(object: &Value, record: &[&str]) -> Vec<PatchOperation> {
     let mut patch = Vec::new();
     for key in record {
@@ -61,12 +63,12 @@ pub(super) fn without_record(object: &Value, record: &[&str]) -> Vec<PatchOperat
     patch
 }
 
-/// The policy "attempt": an edit of a waiting pod's request raises its attempt, so that no earlier decision about the pod
-/// counts any more.
+/// The "attempt" policy: raises the attempt when a waiting pod's request is edited, invalidating
+/// all earlier decisions about the pod.
 ///
-/// The new attempt is computed from the pod before the edit. An attempt that the editor wrote does not count.
-///
-/// A pod without our gate comes here only if its manifest has replaced it. It goes on waiting.
+/// The new attempt is derived from the old object; a value supplied by the editor is ignored. The
+/// gate can be missing here only if the pod was replaced by its manifest. It is then restored, so
+/// the pod keeps waiting.
 pub(super) fn attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
     let mut patch = raised_attempt(old, pod);
     if let Some(gate) = missing_gate(pod) {
@@ -76,7 +78,7 @@ pub(super) fn attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
     patch
 }
 
-/// Raises the attempt of a pod or a Job.
+/// Returns operations that raise the attempt of a pod or Job.
 pub(super) fn raised_attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
     let before = text(old, "annotations", names::ATTEMPT).unwrap_or("0");
     let counted =
@@ -94,7 +96,7 @@ pub(super) fn raised_attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
     }
 }
 
-/// The policy "claim-user": a claim that names no user gets the one who creates it.
+/// The "claim-user" policy: defaults a claim's `spec.user` to its creator.
 pub(super) fn claim_user(claim: &Value, creator: &str) -> Vec<PatchOperation> {
     match claim.pointer("/spec/user").and_then(Value::as_str) {
         None | Some("") => vec![add("/spec/user", creator.into())],
@@ -102,12 +104,12 @@ pub(super) fn claim_user(claim: &Value, creator: &str) -> Vec<PatchOperation> {
     }
 }
 
-/// A label or an annotation.
+/// Returns the value of a label or annotation.
 pub(super) fn text<'a>(object: &'a Value, map: &str, key: &str) -> Option<&'a str> {
     object.get("metadata")?.get(map)?.get(key)?.as_str()
 }
 
-/// Sets a label or an annotation. If the object has no map of them yet, the patch creates it.
+/// Returns an operation that sets a label or annotation, creating the map if necessary.
 pub(super) fn set(object: &Value, map: &str, key: &str, value: &str) -> PatchOperation {
     let all = format!("/metadata/{map}");
     if object.pointer(&all).is_some_and(Value::is_object) {
@@ -121,7 +123,7 @@ pub(super) fn set(object: &Value, map: &str, key: &str, value: &str) -> PatchOpe
 mod tests {
     use super::*;
 
-    /// The object after a patch. The same function must find nothing to change in the result.
+    /// Applies a mutation, asserts that it is idempotent, and returns the result.
     fn patched(object: &Value, patch: impl Fn(&Value) -> Vec<PatchOperation>) -> Value {
         let mut changed = object.clone();
         for operation in patch(object) {
@@ -180,7 +182,7 @@ mod tests {
                 "finalizers": ["example.com/mine"]},
             "spec": {"nodeName": "node-1"},
         });
-        assert_eq!(patched(&copy, gate), bare, "it asks for nothing");
+        assert_eq!(patched(&copy, gate), bare, "it requests nothing");
         copy["metadata"]["annotations"]["sluice.dev/locks"] = "deploy".into();
         let gated = json!({
             "metadata": {"annotations": {"example.com/note": "x", "sluice.dev/locks": "deploy"},
@@ -201,7 +203,8 @@ mod tests {
             (None, Some("7"), Some("1")),
             (Some("1"), None, Some("2")),
             (Some("999999999"), Some("x"), Some("1000000000")),
-            // These attempts cannot be raised. They stay as they were written, and a validating policy refuses forged ones.
+            // These attempts cannot be raised and are left as written. A validating policy denies
+            // forged ones.
             (Some("timed-out"), Some("timed-out"), Some("timed-out")),
             (Some("1000000000"), Some("1000000000"), Some("1000000000")),
             (Some("+1"), Some("+1"), Some("+1")),

@@ -1,7 +1,7 @@
-//! What the webhook changes on Jobs: the mutations of the chart's policies "job-gate" and "job-attempt". The API server
-//! checks the conditions of those policies before it calls.
+//! The webhook's mutations of Jobs, mirroring the chart's "job-gate" and "job-attempt" policies.
 //!
-//! Each function changes nothing when it is called again on its own result.
+//! The API server evaluates the policies' match conditions before calling the webhook. All
+//! mutations are idempotent.
 
 use serde_json::Value;
 
@@ -10,12 +10,13 @@ use crate::api::names;
 use crate::controller::translate::{JobWire, add};
 use crate::controller::transport::PatchOperation;
 
-/// The policy "job-gate": a Job that asks for slots as a whole is suspended and gets our label. If the Job was copied from
-/// an exported one, the record of the old grant is removed.
+/// The "job-gate" policy: suspends and labels a Job that requests slots as a whole.
+///
+/// If the Job is a copy of an exported one, also removes the old grant record.
 pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
     let mut patch = without_record(job, &names::JOB_CONTROLLER_ANNOTATIONS);
     let read = serde_json::from_value::<JobWire>(job.clone());
-    // The API server itself refuses a Job that cannot be parsed.
+    // The API server itself rejects a malformed Job.
     if !read.is_ok_and(|wire| wire.left_alone().is_none()) {
         return patch;
     }
@@ -27,8 +28,8 @@ pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
     patch
 }
 
-/// The part of the policy "job-gate" that also applies to updates: a pod is not replaced while it is still stopping, because
-/// both pods would use the same slots.
+/// The part of the "job-gate" policy that also applies to updates: prevents replacing a pod that is
+/// still terminating, since both pods would use the same slots.
 pub(super) fn replace_only_failed(job: &Value) -> Vec<PatchOperation> {
     let path = "/spec/podReplacementPolicy";
     match job.pointer(path).and_then(Value::as_str) {
@@ -37,8 +38,11 @@ pub(super) fn replace_only_failed(job: &Value) -> Vec<PatchOperation> {
     }
 }
 
-/// The policy "job-attempt": a waiting Job stays suspended, and an edit of its request raises its attempt. A Job that runs comes
-/// here only if an unchanged manifest that would suspend it was applied again.
+/// The "job-attempt" policy: keeps a waiting Job suspended, and raises its attempt when its request
+/// is edited.
+///
+/// A running Job matches only when reapplying its unchanged manifest would suspend it, and is kept
+/// running.
 pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
     if old.pointer("/spec/suspend") != Some(&Value::Bool(true)) {
         return vec![add("/spec/suspend", false.into())];
@@ -53,7 +57,7 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
     patch
 }
 
-/// Suspends a Job that is not suspended yet.
+/// Returns operations that suspend the Job, unless it is already suspended.
 fn suspended(job: &Value) -> Vec<PatchOperation> {
     match job.pointer("/spec/suspend") {
         Some(Value::Bool(true)) => Vec::new(),
@@ -93,7 +97,7 @@ mod tests {
                 "/spec/podReplacementPolicy=\"Failed\"",
             ]
         );
-        // If the pod template asks too, only the template counts.
+        // A request in the pod template takes precedence.
         let both = json!({"sluice.dev/slots": "gpu"});
         assert_eq!(gate(&job(&both, &both)), []);
     }

@@ -1,4 +1,4 @@
-//! Answers an `AdmissionReview` (admission.k8s.io/v1). Pure; tested below.
+//! Handles an `AdmissionReview` (admission.k8s.io/v1), without I/O.
 
 use k8s_openapi::ByteString;
 use serde::Deserialize;
@@ -18,7 +18,7 @@ struct AdmissionRequest {
     uid: String,
     user_info: UserInfo,
     object: Value,
-    /// Null when the object is created.
+    /// Null for a create request.
     #[serde(default)]
     old_object: Value,
 }
@@ -29,20 +29,19 @@ struct UserInfo {
     username: String,
 }
 
-/// Why there is no answer. The API server then refuses the object, as the configuration's failure policy says.
+/// An error while handling a review. The API server then denies the request, as the configuration's
+/// failure policy specifies.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unanswerable {
-    #[error(
-        "nothing is served at {0}; the paths are /gate, /attempt, /claim-user, /job-gate and /job-attempt"
-    )]
+    #[error("unknown path {0}; expected /gate, /attempt, /claim-user, /job-gate or /job-attempt")]
     UnknownPath(String),
-    #[error("this is no AdmissionReview of admission.k8s.io/v1: {0}")]
+    #[error("invalid admission.k8s.io/v1 AdmissionReview: {0}")]
     NoReview(serde_json::Error),
-    #[error("the patch cannot be written: {0}")]
+    #[error("failed to serialize the patch: {0}")]
     Unwritable(serde_json::Error),
 }
 
-/// Answers a review. Its path is the name of the policy that the webhook stands in for.
+/// Returns the response body for a review. `path` names the policy to apply.
 pub(super) fn answer(path: &str, body: &[u8]) -> Result<Vec<u8>, Unanswerable> {
     let Review { request } = serde_json::from_slice(body).map_err(Unanswerable::NoReview)?;
     let patch = match path {
@@ -86,7 +85,7 @@ mod tests {
         .unwrap()
     }
 
-    /// The patch in the answer. Null if there is none.
+    /// Returns the patch in the response, or null if there is none.
     fn patch(path: &str, object: &Value, old: &Value) -> Value {
         let answer = answer(path, &review(object, old)).unwrap();
         let answer: Value = serde_json::from_slice(&answer).unwrap();

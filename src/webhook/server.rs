@@ -1,5 +1,6 @@
-//! The HTTPS server around [`super::review`]: connections, time limits and sizes. API servers speak HTTP/1.1 with
-//! webhooks that are behind a Service.
+//! The HTTPS server for [`super::review`], with connection, time and size limits.
+//!
+//! Only HTTP/1.1 is needed, which API servers use for webhooks behind a Service.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,20 +22,21 @@ use tracing::{debug, warn};
 use super::review::{self, Unanswerable};
 use crate::connections::next;
 
-/// Maximum number of connections that are served at the same time. Further ones wait.
+/// Maximum number of concurrent connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 512;
-/// Largest review that is read: an object may have 3 MiB, and the review of an update has the old and the new object.
+/// Maximum body size. An object can be 3 MiB, and an update includes both the old and the new
+/// object.
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// How long a client may take for its handshake, or to send a review.
+/// Timeout for the TLS handshake, and for reading a request body.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a connection may be idle. API servers close idle connections after 90 seconds. The webhook waits longer,
-/// because a request that is sent while the webhook closes the connection would fail.
+/// Idle connection timeout. API servers close idle connections after 90 seconds. This is longer
+/// because closing from the webhook's side could race with a request and fail it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The certificate that is served, once there is one.
+/// The TLS configuration to serve, once a certificate is available.
 pub(super) type Identity = Option<Arc<ServerConfig>>;
 
-/// Serves until this future is dropped. That also closes its connections.
+/// Serves until this future is dropped, which also closes all connections.
 pub(super) async fn serve(
     listener: TcpListener,
     identity: watch::Receiver<Identity>,
@@ -62,15 +64,18 @@ async fn connection(
     let handshake = TlsAcceptor::from(identity).accept(stream);
     let stream = match tokio::time::timeout(CLIENT_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return debug!(%error, "a client does not trust the certificate"),
-        Err(_) => return debug!("a client did not finish its handshake in time"),
+        Ok(Err(error)) => {
+            return debug!(%error, "TLS handshake failed; the client may not trust the certificate");
+        }
+        Err(_) => return debug!("TLS handshake timed out"),
     };
     let service = service_fn(|request| {
         let stopping = *stopping.borrow();
         async move {
             let mut response = answer(request).await;
             if stopping {
-                // The API server opens a new connection for its next request, and that can go to another replica.
+                // Make the API server reconnect, so that its next request can reach another
+                // replica.
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(CONNECTION, close);
             }
@@ -82,7 +87,7 @@ async fn connection(
         .header_read_timeout(IDLE_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = served.await {
-        debug!(%error, "a connection ended");
+        debug!(%error, "connection closed with an error");
     }
 }
 
@@ -93,7 +98,7 @@ async fn answer(request: Request<Incoming>) -> Response<Full<Bytes>> {
         Ok(Ok(body)) => match review::answer(&path, &body.to_bytes()) {
             Ok(answer) => (StatusCode::OK, "application/json", answer),
             Err(error) => {
-                warn!(%path, %error, "a review cannot be answered");
+                warn!(%path, %error, "failed to handle admission review");
                 let status = match error {
                     Unanswerable::UnknownPath(_) => StatusCode::NOT_FOUND,
                     Unanswerable::NoReview(_) => StatusCode::BAD_REQUEST,
@@ -103,11 +108,11 @@ async fn answer(request: Request<Incoming>) -> Response<Full<Bytes>> {
             }
         },
         Ok(Err(error)) => {
-            let text = format!("the review cannot be read: {error}");
+            let text = format!("failed to read the request body: {error}");
             (StatusCode::BAD_REQUEST, "text/plain", text.into_bytes())
         }
         Err(_) => {
-            let text = b"the review did not come in time".to_vec();
+            let text = b"timed out reading the request body".to_vec();
             (StatusCode::REQUEST_TIMEOUT, "text/plain", text)
         }
     };
@@ -126,8 +131,8 @@ mod tests {
 
     use super::*;
 
-    /// Every accept fails, as it does when the process has no file descriptor left. The paused clock moves only while the
-    /// runtime is idle, so without pauses the test would never end.
+    /// Every accept fails, as it does when the process is out of file descriptors. The paused clock
+    /// only advances while the runtime is idle, so a busy loop would never finish.
     #[test]
     fn there_is_a_pause_after_each_accept_that_fails() {
         let (done, is_done) = mpsc::channel();
@@ -149,6 +154,6 @@ mod tests {
             done.send(()).unwrap();
         });
         let rests = is_done.recv_timeout(Duration::from_secs(10));
-        rests.expect("it never pauses");
+        rests.expect("the accept loop never sleeps");
     }
 }

@@ -1,7 +1,8 @@
-//! Keeps this replica's certificate in `caBundle` of the `MutatingWebhookConfiguration`, and renews it.
+//! Injects this replica's certificate into the `caBundle` of the `MutatingWebhookConfiguration`,
+//! and rotates it.
 //!
-//! Every replica does this for itself. Each write names the version it was computed from, so that no replica takes
-//! another's certificate away.
+//! Each replica manages its own certificate. Writes are conditional on the resource version, so
+//! replicas cannot overwrite each other's entries.
 
 use std::time::Duration;
 
@@ -20,31 +21,31 @@ use super::certificate::Certificate;
 use super::server::Identity;
 use crate::client::ServerClock;
 
-/// How often the replica checks whether its certificate is still in `caBundle`.
+/// Interval between checks that the certificate is still in `caBundle`.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// How often it checks while the certificate is not there. A configuration that is created again has no `caBundle`, and
-/// pods are denied until the next check.
+/// Check interval while the certificate is missing. A recreated configuration has no `caBundle`,
+/// and pods are denied until the next check.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
-/// How long API servers may take to learn a certificate that was written.
+/// Time allowed for a new certificate to propagate to all API servers.
 const SPREAD: Duration = Duration::from_secs(10);
-/// After how long the next certificate is made: a third of what one is valid for.
+/// Certificate rotation interval: a third of the lifetime.
 const RENEW_AFTER: Duration = Duration::from_secs(24 * 3_600);
-/// Longest a request may take.
+/// Timeout for a single request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What a replica needs to make API servers trust its certificate.
+/// Keeps this replica's certificate trusted by the API servers.
 pub(super) struct Trust {
     pub(super) client: Client,
     pub(super) clock: ServerClock,
     pub(super) settings: Settings,
 }
 
-/// Why the certificate is not known to be in the configuration.
+/// An error while reading or updating the configuration.
 #[derive(Debug, thiserror::Error)]
 enum TrustError {
     #[error("{0}")]
     Server(#[from] kube::Error),
-    #[error("the API server did not answer in time")]
+    #[error("timed out waiting for the API server")]
     NoAnswer(#[from] tokio::time::error::Elapsed),
 }
 
@@ -60,20 +61,20 @@ enum State {
 }
 
 impl Trust {
-    /// Makes one certificate after the other, and never returns. Each is served only when API servers know it.
+    /// Rotates certificates forever, serving each one only after API servers trust it.
     pub(super) async fn keep(
         self,
         identity: watch::Sender<Identity>,
         trusted: watch::Sender<bool>,
     ) {
         loop {
-            // Any answer shows the server's time. API servers check certificates by their own clocks.
+            // Any response syncs the server clock, against which API servers validate certificates.
             self.configuration().await.ok();
             let certificate = match Certificate::new(&self.settings.host, self.now()) {
                 Ok(certificate) => certificate,
                 Err(error) => {
                     let host = &self.settings.host;
-                    warn!(%host, %error, "no certificate can be made; is --webhook-host a DNS name?");
+                    warn!(%host, %error, "failed to generate a certificate; check that --webhook-host is a DNS name");
                     tokio::time::sleep(LOOK_EVERY).await;
                     continue;
                 }
@@ -98,8 +99,11 @@ impl Trust {
         }
     }
 
-    /// Returns when the certificate has been in the configuration for long enough, or there has been no configuration for
-    /// as long. The second wait covers an install, in which Helm creates the configuration after the Deployment.
+    /// Waits until the certificate has been in the configuration for [`PROPAGATION_DELAY`], or the
+    /// configuration has been absent for that long.
+    ///
+    /// The second wait covers an install, where Helm creates the configuration after the
+    /// Deployment.
     async fn introduce(&self, entry: &Entry) -> State {
         let mut previous = None;
         let mut unconfigured_since = Instant::now();
@@ -119,7 +123,8 @@ impl Trust {
         }
     }
 
-    /// Adds the certificate to the configuration if it is not there. Logs a missing configuration once.
+    /// Adds the certificate to the configuration if it is missing. Logs a missing configuration
+    /// once.
     async fn look(&self, entry: &Entry, previous: Option<State>) -> State {
         let name = &self.settings.configuration;
         match self.write(entry).await {
@@ -130,12 +135,12 @@ impl Trust {
                 }
                 State::Unconfigured
             }
-            // Another replica has changed the configuration in the meantime.
+            // Another replica updated the configuration concurrently.
             Err(TrustError::Server(kube::Error::Api(status))) if status.code == 409 => {
                 State::Unpublished
             }
             Err(error) => {
-                warn!(%name, %error, "the webhook's certificate cannot be written into caBundle of the MutatingWebhookConfiguration; pods that ask for slots are refused until it can");
+                warn!(%name, %error, "failed to write the webhook certificate to the caBundle of the MutatingWebhookConfiguration; pods that request slots are denied until this succeeds");
                 // A failed check does not remove a published certificate, and is no reason to poll a failing server faster.
                 previous
                     .filter(|it| *it == State::Published)
@@ -167,7 +172,7 @@ impl Trust {
         let api = self.api();
         let patched = api.patch(&self.settings.configuration, &params, &patch);
         tokio::time::timeout(REQUEST_TIMEOUT, patched).await??;
-        info!(name = %self.settings.configuration, "wrote the webhook's certificate into caBundle");
+        info!(name = %self.settings.configuration, "wrote the webhook certificate to caBundle");
         Ok(())
     }
 
@@ -181,7 +186,7 @@ impl Trust {
         Api::all(self.client.clone())
     }
 
-    /// The server's time, or this machine's time until the server has answered.
+    /// Returns the server's time, or the local time if the server has not responded yet.
     fn now(&self) -> Timestamp {
         let micros = i64::try_from(self.clock.micros()).unwrap_or(0);
         match Timestamp::from_microsecond(micros) {

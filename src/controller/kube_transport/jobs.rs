@@ -1,8 +1,8 @@
-//! Reads, watches and lists the Jobs that ask for slots for all their pods together, and the pods that a deleted Job
-//! leaves.
+//! Reads, watches and lists Jobs that request slots as a whole, and the pods left behind by a
+//! deleted Job.
 //!
-//! A pod has the number of its priority, but a Job has only the name of a PriorityClass, so the classes are read too
-//! ([`Priorities`]). Decides nothing about slots. Tested on a real control plane (`tests/it/scenarios/jobs.rs`).
+//! Unlike a pod, a Job has only a PriorityClass name and no numeric priority, so the classes are
+//! cached in [`Priorities`]. Tested by `tests/it/scenarios/jobs.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,18 +24,18 @@ use crate::controller::transport::{Failure, Kind, Object, Watched};
 use crate::controller::wire::watched;
 use crate::ledger::{Name, RequestView, Uid};
 
-/// The label by which Kubernetes marks the pods of a Job.
+/// The label that Kubernetes sets on a Job's pods.
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
 
 impl KubeTransport {
-    /// Reads a Job, with the priority that its pods get.
+    /// Converts a Job to a request, looking up the priority of its pods.
     pub(super) async fn job(&self, wire: JobWire) -> RequestView {
         let class = wire.priority_class().to_owned();
         self.priorities.learn(&self.client, &class).await;
         self.job_of(wire)
     }
 
-    /// The same for a Job whose PriorityClass was looked up before.
+    /// Like [`Self::job`], but uses only the cached PriorityClasses.
     fn job_of(&self, wire: JobWire) -> RequestView {
         let own = self.priorities.of(wire.priority_class());
         translate::job(wire, own, self.priority_max)
@@ -66,9 +66,9 @@ impl KubeTransport {
         let read = |job: Guarded<JobWire>| job.read().map_err(|why| warn!("{why}")).ok();
         let listed = match lists::list(&api, Some(&managed()), read).await {
             Ok(listed) => listed,
-            // Without the right to see Jobs, no Job was ever granted anything.
+            // Without permission to list Jobs, no Job can have been granted slots.
             Err(Failure::Refused(why)) => {
-                debug!(%why, "Jobs are not served");
+                debug!(%why, "not serving Jobs: list was rejected");
                 return Ok(Vec::new());
             }
             Err(failure) => return Err(failure),
@@ -88,20 +88,21 @@ impl KubeTransport {
         let api: Api<Guarded<PodWire>> = self.api(Kind::Pod, Some(namespace));
         let label = format!("{CONTROLLER_UID}={job}");
         let pods = lists::list(&api, Some(&label), |pod| Some(pod.read())).await?;
-        // A pod that cannot be parsed may still be running, so the whole list is an error then.
+        // A pod that fails to parse may still be running, so fail the whole list.
         let read = pods.into_iter().map(|pod| pod.map(|wire| self.pod(wire)));
         read.collect::<Result<_, _>>().map_err(Failure::Unknown)
     }
 }
 
-/// How long the classes are cached. The value of a class never changes, but a class may be deleted and created again.
+/// Cache TTL. The value of a class is immutable, but the class can be deleted and recreated.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
-/// How soon the classes are read again when a class is not known, or after a failure.
+/// Cache TTL for an unknown class, or after a failed read.
 const UNKNOWN_FOR: Duration = Duration::from_secs(10);
-/// Longest time that reading the classes may take.
+/// Timeout for listing the classes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The values of all PriorityClasses, read when a Job is seen. Without the right to read them, every Job has priority 0.
+/// A cache of PriorityClass values, loaded on demand when a Job is observed. Without permission to
+/// read them, every Job has priority 0.
 #[derive(Clone, Default)]
 pub(super) struct Priorities(Arc<Mutex<Classes>>);
 
@@ -115,7 +116,7 @@ struct Classes {
 }
 
 impl Priorities {
-    /// The priority of pods with this class. An empty name means pods without a class.
+    /// Returns the priority of pods with this class. An empty name selects the default.
     fn of(&self, class: &str) -> i32 {
         let classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match class {
@@ -124,7 +125,7 @@ impl Priorities {
         }
     }
 
-    /// Reads the classes if this one is not known, or was read long ago.
+    /// Reloads the classes if `class` is unknown or the cache has expired.
     async fn learn(&self, client: &Client, class: &str) {
         if !self.begin(class) {
             return;
@@ -144,13 +145,14 @@ impl Priorities {
             failed => {
                 if !std::mem::replace(&mut classes.failed, true) {
                     let why = format!("{failed:?}");
-                    warn!(%why, "PriorityClasses cannot be read, so whole Jobs wait with priority 0");
+                    warn!(%why, "failed to list PriorityClasses; Jobs that request slots as a whole will wait with priority 0");
                 }
             }
         }
     }
 
-    /// Whether the caller should read the classes now. If so, no other task reads them at the same time.
+    /// Returns whether the caller should reload the classes. If so, marks the cache fresh so that
+    /// no other task reloads concurrently.
     fn begin(&self, class: &str) -> bool {
         let mut classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = class.is_empty() || classes.values.contains_key(class);

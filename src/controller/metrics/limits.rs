@@ -1,7 +1,8 @@
-//! The gauges of limits and locks, by namespace and name, and of waiting requests, by reason.
+//! Gauges for each limit and lock, and for waiting requests by reason.
 //!
-//! A scrape runs on another thread than the driver. The driver replaces the whole [`Picture`] at a time, so that a scrape
-//! never misses a series while the gauges are updated. Tested below, and by `tests/it/scenarios/visible.rs`.
+//! Scrapes run on a different thread from the driver. The driver swaps in a complete
+//! [`GaugeSnapshot`] atomically, so a scrape never misses a series during an update. Tested by
+//! `tests/it/scenarios/visible.rs`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,26 +15,26 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::ledger::{Ledger, LimitKey, LimitKind, LimitSummary, Name, Units, Wait};
 
-/// Maximum number of namespaces that get series of their own, for each limit and for each reason.
+/// Maximum number of per-namespace series for each limit and each reason.
 const NAMESPACES_MAX: usize = 50;
-/// Label of all further namespaces together. No real namespace can have this name.
+/// Label value that aggregates the remaining namespaces. It is not a valid namespace name.
 const OTHERS: &str = "_others";
 
-/// What the next scrape shows of limits and locks.
+/// A collector that exports the latest [`GaugeSnapshot`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Limits(Arc<Mutex<Arc<Picture>>>);
 
-/// Limits, locks and waiting requests at one moment.
+/// A point-in-time view of limits, locks and waiting requests.
 #[derive(Debug, Default)]
 pub(super) struct Picture {
     limits: Vec<LimitSummary>,
-    /// Requests that wait, by reason.
+    /// Number of waiting requests by reason.
     waiting: BTreeMap<&'static str, usize>,
-    /// The requests that wait because of a limit, for each limit.
+    /// The requests blocked on each limit.
     waits: BTreeMap<LimitKey, Wait>,
-    /// Requests that cannot start until a person acts, by reason and namespace.
+    /// Requests that need user action, by reason and namespace.
     stuck: BTreeMap<&'static str, Vec<(Name, Units)>>,
-    /// What each namespace holds of a limit that serves several namespaces.
+    /// Slots held per namespace, for limits that serve several namespaces.
     held: BTreeMap<LimitKey, Vec<(Name, Units)>>,
 }
 
@@ -53,16 +54,16 @@ impl Picture {
             waits: ledger.waits(),
             stuck: stuck
                 .into_iter()
-                .map(|(of, it)| (of, bounded(it)))
+                .map(|(key, it)| (key, bounded(it)))
                 .collect(),
-            held: held.map(|(of, it)| (of, bounded(it))).collect(),
+            held: held.map(|(key, it)| (key, bounded(it))).collect(),
         }
     }
 }
 
 #[cfg(feature = "cli")]
 impl Picture {
-    /// One in which every metric has a series.
+    /// Returns a snapshot in which every metric has a series.
     pub(super) fn with_everything() -> Self {
         use crate::ledger::{Micros, Outside};
         let name = || Name::from("");
@@ -98,7 +99,7 @@ impl Picture {
     }
 }
 
-/// The namespaces with the greatest numbers, and the sum of all others.
+/// Returns the top [`NAMESPACES_MAX`] namespaces by value, plus the sum of the rest.
 fn bounded(numbers: BTreeMap<Name, Units>) -> Vec<(Name, Units)> {
     let mut greatest: Vec<(Name, Units)> = numbers.into_iter().collect();
     if greatest.len() > NAMESPACES_MAX {
@@ -110,14 +111,14 @@ fn bounded(numbers: BTreeMap<Name, Units>) -> Vec<(Name, Units)> {
     greatest
 }
 
-/// One scrape.
+/// Encoder state for one scrape.
 struct Scrape<'a, 'b> {
     picture: &'a Picture,
     encoder: DescriptorEncoder<'b>,
 }
 
 impl Limits {
-    /// Replaces the picture. What is not in the new one has no series any more.
+    /// Replaces the snapshot. Series that are absent from the new one disappear.
     pub(super) fn show(&self, picture: Picture) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(picture);
     }
@@ -131,44 +132,45 @@ impl Collector for Limits {
         scrape.requests()?;
         scrape.gauge(
             "slots_capacity",
-            "Slots of a limit. Locks have none, and of a limit per worker each worker has its own",
+            "Capacity of a limit in slots. Not reported for locks; a per-worker limit is reported for each worker",
             |limit| has_slots(limit).then(|| number(limit.capacity)),
         )?;
         scrape.gauge(
             "slots_in_use",
-            "Slots of a limit that are held, or holders of a lock. Of a rate limit also the slots that have not come back",
+            "Held slots of a limit, or holders of a lock. For a rate limit, includes slots that have not refilled yet",
             |limit| (!limit.per_worker).then_some(limit.in_use),
         )?;
         scrape.gauge(
             "slots_outside",
-            "Slots that are used outside Sluice, as last reported",
+            "Slots in use outside Sluice, as last reported",
             |limit| limit.outside.map(|outside| number(outside.units)),
         )?;
         scrape.gauge(
             "outside_reported_timestamp_seconds",
-            "When the uses outside Sluice were last counted",
+            "Time at which usage outside Sluice was last counted",
             |limit| Some(number(limit.outside?.counted_at.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "slots_kept",
-            "The part of sluice_slots_in_use that programs keep for their next acquisition",
+            "Portion of sluice_slots_in_use that clients retain for their next acquisition",
             |limit| has_slots(limit).then(|| number(limit.kept)),
         )?;
-        // The histogram of holding times counts a holder only when it ends. This gauge also shows holders that never end.
+        // The hold time histogram only records a holder on release. This gauge also exposes holders
+        // that never finish.
         scrape.gauge(
             "oldest_grant_timestamp_seconds",
-            "When the oldest current holder got its slots. The time since then shows a holder that does not end",
+            "Time at which the oldest current holder was granted its slots. Use its age to detect a stuck holder",
             |limit| limit.oldest_grant.map(|it| number(it.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "waiting",
-            "Pods and claims that wait because of it. One that asks for several limits counts only for the one that it lacks",
+            "Pods and claims blocked on this limit or lock. A request for several limits counts only towards the one that blocks it",
             |limit| Some(number(limit.waiting)),
         )?;
         let wait = |limit: &LimitSummary| picture.waits.get(&limit.key);
         scrape.gauge(
             "slots_wanted",
-            "How many more slots the limit would need for all of them to start",
+            "Additional slots that the limit would need to start all of its waiting requests",
             |limit| {
                 let wanted = wait(limit).map_or(0, |wait| wait.slots);
                 has_slots(limit).then(|| number(wanted))
@@ -176,25 +178,25 @@ impl Collector for Limits {
         )?;
         scrape.gauge(
             "oldest_request_timestamp_seconds",
-            "When the request came that has waited for longest. Only while there is one",
+            "Arrival time of the longest-waiting request. Absent if no request is waiting",
             |limit| wait(limit).map(|wait| number(wait.since.0 / 1_000_000)),
         )?;
         scrape.gauge(
             "quarantined",
-            "1 while the limit or lock is in quarantine, and grants nothing",
+            "1 while the limit or lock is quarantined and grants nothing",
             |limit| Some(i64::from(limit.quarantined)),
         )
     }
 }
 
 impl Scrape<'_, '_> {
-    /// Requests that wait by reason, and what namespaces hold.
+    /// Encodes the waiting and stuck request counts, and the slots held per namespace.
     fn requests(&mut self) -> fmt::Result {
         let picture = self.picture;
         let reasons = picture.waiting.iter();
         self.series(
             "waiting_requests",
-            "Pods and claims that wait",
+            "Waiting pods and claims",
             reasons.map(|(reason, count)| ([("reason", *reason)], number(*count))),
         )?;
         let stuck = picture.stuck.iter().flat_map(|(reason, namespaces)| {
@@ -205,7 +207,7 @@ impl Scrape<'_, '_> {
         });
         self.series(
             "stuck_requests",
-            "Pods and claims that cannot start until a user or an operator acts. None when all is well. Beyond 50 namespaces, _others has the sum",
+            "Pods and claims that cannot start without action by a user or operator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
             stuck,
         )?;
         let held = picture.held.iter().flat_map(|(key, namespaces)| {
@@ -217,12 +219,12 @@ impl Scrape<'_, '_> {
         });
         self.series(
             "slots_held",
-            "What each namespace holds of a limit or lock that serves several. Beyond 50 namespaces, _others has the sum",
+            "Amount held by each namespace, for a limit or lock that serves several. Namespaces beyond the top 50 are summed as _others",
             held,
         )
     }
 
-    /// Writes one gauge, for each limit and lock that has it.
+    /// Encodes a gauge with one series for each limit or lock that has a value.
     fn gauge(
         &mut self,
         name: &str,
@@ -234,7 +236,7 @@ impl Scrape<'_, '_> {
         self.series(name, help, series)
     }
 
-    /// Writes one gauge, unless it has no series.
+    /// Encodes a gauge, omitting it if it has no series.
     fn series(
         &mut self,
         name: &str,
@@ -254,12 +256,12 @@ impl Scrape<'_, '_> {
     }
 }
 
-/// Whether a limit has slots of its own.
+/// Returns whether `limit` has a slot capacity, which locks and per-worker families do not.
 fn has_slots(limit: &LimitSummary) -> bool {
     limit.key.kind == LimitKind::Limit && !limit.per_worker
 }
 
-/// The labels of a limit or lock.
+/// Returns the labels that identify a limit or lock.
 fn place(key: &LimitKey) -> [(&'static str, &str); 3] {
     let kind = match key.kind {
         LimitKind::Limit => "limit",

@@ -1,16 +1,17 @@
-//! The table of all metrics in `docs/cli.md`. It is read from a scrape, so no metric is missing and none is described twice.
+//! Generates the metrics table in `docs/cli.md` from a scrape, so that it is complete and each
+//! metric is described only once.
 
 use std::fmt::Write as _;
 
 use super::limits::Picture;
 use super::{KindLabel, Metrics, WriteLabels};
 
-/// One row for each metric: its name, its type, its labels, and what it means.
+/// Returns a Markdown table with the name, type, labels and help text of each metric.
 pub(crate) fn reference() -> String {
     let metrics = Metrics::new();
     let inner = &metrics.0;
     inner.limits.show(Picture::with_everything());
-    // Metrics with labels have no series before something was counted.
+    // A labelled metric has no series until a label set is created.
     let (kind, outcome) = ("", "");
     let label = KindLabel { kind };
     drop(inner.releases.get_or_create(&label));

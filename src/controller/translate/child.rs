@@ -1,4 +1,4 @@
-//! Builds what is written for the limit of one worker: a manifest to create the limit, and a patch to correct its spec.
+//! Builds the manifest that creates a worker's derived limit, and the patch that updates its spec.
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::ledger::{
     Requirement, Sharing, Span, Uid, Version,
 };
 
-/// The manifest with which a derived limit is created.
+/// Returns the manifest for a new derived limit.
 pub fn child_manifest(limit: &LimitKey, family: &FamilyRef, spec: &LimitSpec) -> Value {
     let metadata = json!({
         "name": limit.name.as_str(),
@@ -40,8 +40,10 @@ fn owners(family: &FamilyRef) -> Value {
     }])
 }
 
-/// The patch that corrects the spec of exactly this version of a derived limit. Labels and annotations of operators stay.
-/// A limit that was restored without its owner (`is_lost`) gets it back.
+/// Returns a patch that updates the spec of a derived limit, conditional on its uid and version.
+///
+/// Labels and annotations added by operators are preserved. If the limit was restored from a backup
+/// without its owner reference (`is_lost`), the patch adds the reference again.
 pub fn child_patch(
     uid: &Uid,
     version: Version,

@@ -1,8 +1,9 @@
-//! Reads a `SlotClaim` as a request, and builds the JSON patches that the controller writes on claims.
+//! Converts a `SlotClaim` to a request, and builds the controller's JSON patches for claims.
 //!
-//! A claim may have fields that the server would refuse today, for example after a change of the schema or an edit in etcd.
-//! Such a claim becomes a request that cannot be read, with a sentence that says why. It is denied, and everything else
-//! goes on. The fields that can be read still count, so that the claim is renewed, released and revoked like any other.
+//! A stored claim may have fields that the server would now reject, for example after a schema
+//! change or an edit in etcd. Such a claim becomes an invalid request with an error message, and is
+//! denied without affecting any other. Its valid fields still apply, so it can be renewed, released
+//! and revoked as usual.
 
 use std::sync::Arc;
 
@@ -21,10 +22,11 @@ use crate::ledger::{
     RequestView, Span,
 };
 
-/// Maximum number of characters of a status message; the API refuses longer ones.
+/// Maximum length of a status message, in characters. The API rejects longer ones.
 const MESSAGE_CHARS_MAX: usize = crate::api::claim::MAX_MESSAGE_LENGTH;
 
-/// Reads a claim. `priority_max` is the highest priority a claim may ask for above 0.
+/// Converts a claim to a request. `priority_max` is the highest priority above 0 that a claim can
+/// request.
 pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let meta = object.metadata;
     let mut data = object.data;
@@ -42,7 +44,8 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     };
     let (status, status_broken) = match read {
         Ok(status) => (status, None),
-        // The phase of this claim is not known. So it counts as granted, and holds what the statuses of the limits say.
+        // The phase is unknown, so assume that the claim is granted and holds whatever the limits'
+        // statuses record.
         Err(why) => (
             SlotClaimStatus {
                 phase: ApiPhase::Granted,
@@ -77,8 +80,8 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
             others: false,
         },
         granted: granted(&status, spec.copies_in(&status)),
-        // A claim that is released while it waits is handled like an object that is being deleted: its attempt is aborted
-        // first.
+        // Treat a claim that is released while pending like a deleted object, so that its attempt
+        // is aborted first.
         deleting: meta.deletion_timestamp.is_some() || (pending && spec.release),
         finalizers: Arc::default(),
         finalizer: false,
@@ -89,8 +92,10 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     }
 }
 
-/// The fields of a broken spec that can be read, each by itself. The write that revokes a claim tests the number of the
-/// last renewal (`renew.seq`). So this number is read even if the rest of `renew` is broken.
+/// Parses the fields of an invalid spec one by one, and retains the valid ones.
+///
+/// `renew.seq` is extracted even if the rest of `renew` is invalid, because the patch that revokes
+/// a claim tests it.
 fn readable(spec: &Value) -> SlotClaimSpec {
     let fields = spec.as_object().into_iter().flatten();
     let kept = fields.filter_map(|(name, value)| {
@@ -108,7 +113,8 @@ fn whole_seconds(span: Span) -> u64 {
     span.0.div_ceil(1000)
 }
 
-/// The grant that a status records, for this number of acquisitions. `None` if no controller can have written the status.
+/// Returns the grant recorded in a status, scaled to `copies` acquisitions. Returns `None` if the
+/// claim is neither granted nor revoked, or if no controller could have written the status.
 fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
     if !matches!(status.phase, ApiPhase::Granted | ApiPhase::Revoked) {
         return None;
@@ -131,7 +137,7 @@ fn granted(status: &SlotClaimStatus, copies: u32) -> Option<Granted> {
     })
 }
 
-/// The operations on a claim's status, without the test of its uid.
+/// Returns the patch operations for a claim's status, excluding the uid test.
 pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
     match action {
         ClaimAction::Grant {
@@ -145,7 +151,8 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
         } => {
             let mut operations = still_pending(*attempt);
             let is_rate = !leases.is_empty() && leases.iter().all(|it| it.amount.is_rate());
-            // Slots that were taken from a rate come back with time, so such a claim is not renewed and does not expire.
+            // Rate limit slots refill over time, so such a claim is never renewed and does not
+            // expire.
             let terms = Some(terms).filter(|_| !is_rate);
             let status = json!({
                 "phase": "Granted",
@@ -222,8 +229,9 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
     }
 }
 
-/// Returns the operation that sets `status.ahead`, if the patch writes a message that it belongs
-/// to. The API server prunes a null, which clears the position of an earlier message.
+/// Returns the operation that sets `status.ahead`, if `action` writes the accompanying message.
+///
+/// The API server prunes a null value, which clears a previously written position.
 pub(crate) fn ahead_operation(
     action: &RequestAction,
     ahead: Option<u32>,
@@ -235,7 +243,8 @@ pub(crate) fn ahead_operation(
     has_message.then(|| add("/status/ahead", json!(ahead)))
 }
 
-/// Tests that the claim still waits, in this attempt. The schema gives every claim a status, so these fields always exist.
+/// Returns operations that test that the claim is still pending in this attempt. The schema
+/// defaults the status, so these fields always exist.
 fn still_pending(attempt: Attempt) -> Vec<PatchOperation> {
     vec![
         test("/status/phase", json!("Pending")),

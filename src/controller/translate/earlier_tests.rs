@@ -1,5 +1,7 @@
-//! Tests that this version reads what the first version of format 1 stored: the limits, locks, claims and pods of a cluster
-//! that used every feature, as `tests/testenv/rollback` recorded them.
+//! Backward compatibility: this version must read what the first format 1 version stored.
+//!
+//! The fixtures are the limits, locks, claims and pods of a cluster that used every feature,
+//! recorded by `tests/testenv/rollback`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +18,7 @@ const STORED: &str = include_str!("../../../tests/earlier/4aa6088/stored.jsonl")
 fn objects(kind: &str) -> Vec<Value> {
     let all = STORED.lines().map(|it| serde_json::from_str(it).unwrap());
     let found: Vec<Value> = all.filter(|it: &Value| it["kind"] == kind).collect();
-    assert!(!found.is_empty(), "no {kind} is stored");
+    assert!(!found.is_empty(), "the fixture has no {kind}");
     found
 }
 
@@ -83,7 +85,7 @@ fn a_controller_that_takes_over_takes_no_slots_from_holders() {
         ledger.handle(now(1), Command::RequestSeen(Box::new(request)));
     }
     let epoch = ledger.epoch_needed();
-    assert!(epoch > Epoch(1), "a controller has led before");
+    assert!(epoch > Epoch(1), "the fixture has a previous leader");
     ledger.handle(now(1), Command::Lead { epoch });
     for summary in ledger.limits() {
         let is_aside = summary.key.name.as_str() == "aside";
@@ -91,7 +93,7 @@ fn a_controller_that_takes_over_takes_no_slots_from_holders() {
     }
     let mut holders: BTreeSet<Uid> = held.iter().map(|(_, uid)| uid.clone()).collect();
     holders.retain(|uid| requests().iter().any(|it| it.uid == *uid));
-    assert!(holders.len() >= 12, "only {} hold", holders.len());
+    assert!(holders.len() >= 12, "only {} holders", holders.len());
     for seconds in 1..60 {
         ledger.handle(now(seconds * 1_000), Command::Tick);
         while let Some(effect) = ledger.poll_effect() {

@@ -1,8 +1,12 @@
-//! Tests that the first version of format 1 can read what this version writes in that format. Each value is checked against
-//! the CRDs of the first version (`tests/earlier`), which say exactly what its types read. A server with those CRDs accepts
-//! the value, too.
+//! Rollback compatibility: the first format 1 version must be able to read what this version writes
+//! in that format.
 //!
-//! A new field fails here until it is decided how older versions handle it (docs/internals/design.md, "Formats").
+//! Each value is validated against the first version's CRDs (`tests/earlier`), which describe
+//! exactly what its types can parse. This also shows that a server with those CRDs accepts the
+//! value.
+//!
+//! Adding a field fails these tests until you decide how older versions handle it
+//! (docs/internals/design.md, "Formats").
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,19 +24,19 @@ use crate::ledger::{
     Lease, Level, LimitKey, LimitKind, LimitState, Micros, RevokeReason, Span, Terms, Token,
 };
 
-/// Fields that the first version does not know and drops, each with the reason why that does no harm.
+/// Fields that the first version drops as unknown, each with the reason why that is harmless.
 const DROPPED: [(&str, &str); 2] = [
     (
         "concurrencylimits.slots",
-        "only autoscalers read it, and the CRDs of that version have none for them",
+        "only autoscalers read it, and that version's CRDs do not support them",
     ),
     (
         "concurrencylimits.taken",
-        "only people read it, and the columns of that version do not name it",
+        "informational, and not used by that version's printer columns",
     ),
 ];
 
-/// The schema of a kind in the first version.
+/// Returns the first version's schema for a kind.
 fn first(plural: &str) -> Value {
     let text = match plural {
         "concurrencylimits" => {
@@ -45,7 +49,7 @@ fn first(plural: &str) -> Value {
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"].clone()
 }
 
-/// What a reader with this schema refuses or drops.
+/// Returns the parts of `value` that a reader with this schema would reject or drop.
 fn misread(path: &str, schema: &Value, value: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let mut wrong = |what: String| found.push(format!("{path} {what}: {value}"));
@@ -110,7 +114,7 @@ pub(super) fn lease(amount: Amount) -> Lease {
     }
 }
 
-/// A lease that uses every feature.
+/// Returns a lease that uses every feature.
 fn full(amount: Amount) -> Lease {
     Lease {
         kind: HolderKind::Claim,
@@ -126,7 +130,7 @@ fn full(amount: Amount) -> Lease {
     }
 }
 
-/// Every field is named, so that this does not compile until a new field is added here.
+/// Lists every field explicitly, so that adding a field is a compile error here.
 fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
     let condition = Condition {
         holds: true,
@@ -174,7 +178,10 @@ fn a_status_of_format_1_is_read_by_the_first_version() {
         let schema = &first(plural)["status"];
         let leases = amounts.iter().flat_map(|it| [lease(*it), full(*it)]);
         for state in [state(kind, leases.collect()), LimitState::default()] {
-            assert!(state.schema <= 1, "the others are written in a later one");
+            assert!(
+                state.schema <= 1,
+                "other states are written in a later format"
+            );
             let status = status_json(kind, &state, &"ns".into());
             let misread = misread(plural, schema, &status);
             assert!(misread.is_empty(), "{misread:#?}");
@@ -197,11 +204,11 @@ fn the_first_version_can_read_all_leases_except_those_of_jobs() {
     };
     let (format, mut found) = misread(vec![lease(Amount::Slots(1)), job]);
     found.sort();
-    // So the first version sets the limit aside, whether it looks at the format or at the leases.
+    // The first version quarantines the limit, whether it checks the format number or the leases.
     let wrong =
         ["adopted", "leases"].map(|list| format!("{path}.{list}[].kind cannot be read: \"Job\""));
     assert_eq!((format, found), (2, wrong.to_vec()));
-    // When the Job has ended, the first version can read the limit again.
+    // Once the Job has finished, the first version can read the limit again.
     assert_eq!(misread(vec![lease(Amount::Slots(1))]), (1, Vec::new()));
 }
 
@@ -246,7 +253,7 @@ fn a_claim_is_read_by_the_first_version() {
         assert!(misread.is_empty(), "{misread:#?}");
     }
     for action in actions() {
-        // Some patches write only parts of the status. Together they make a status.
+        // Some patches write only part of the status, so apply the operations to build one.
         let mut status = json!({});
         for operation in claim_operations(&action) {
             match operation {
@@ -262,7 +269,7 @@ fn a_claim_is_read_by_the_first_version() {
     }
 }
 
-/// One action of each kind.
+/// Returns one action of each kind.
 fn actions() -> Vec<ClaimAction> {
     let attempt = Attempt::Number(0);
     let grant = |amount, copies, comes_back| ClaimAction::Grant {

@@ -1,7 +1,8 @@
-//! Parses each object of a list or a watch by itself, so that one broken object does not stop the watch of all others.
+//! Parses each object in a list or watch independently, so that one malformed object cannot break
+//! the whole watch.
 //!
-//! Only the few fields that are used are parsed, directly from the text. Managed fields alone are half of many objects.
-//! Decides nothing. Tested below and by what the API server really sends (`tests/it`).
+//! Only the fields in use are deserialized, directly from the JSON text; `managedFields` alone is
+//! often half of an object. Tested against real API server output in `tests/it`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,15 +14,15 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// The parts of an object that are read.
+/// The subset of an object that the controller deserializes.
 pub(crate) trait Wire: DeserializeOwned {
-    /// The name of the kind in messages.
+    /// The kind's name, for messages.
     const WORD: &'static str;
 
     fn metadata(&self) -> &MetaWire;
 }
 
-/// The parts of an object's metadata that are read.
+/// The subset of an object's metadata that the controller deserializes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct MetaWire {
@@ -39,28 +40,28 @@ pub(crate) struct MetaWire {
     pub(crate) owner_references: Vec<OwnerReference>,
 }
 
-/// An object of a list or a watch.
+/// An object from a list or watch, which may have failed to parse.
 #[derive(Clone, Debug)]
 pub(crate) struct Guarded<T> {
-    /// As much as a watcher needs to go on: name, namespace and version.
+    /// The metadata that a watcher needs to continue: name, namespace and version.
     meta: ObjectMeta,
-    /// The object, or why it cannot be parsed.
+    /// The object, or the parse error.
     read: Result<T, String>,
 }
 
 impl<T: Wire> Guarded<T> {
-    /// The object, if it could be parsed.
+    /// Returns the object if it was parsed successfully.
     pub(in crate::controller) fn peek(&self) -> Option<&T> {
         self.read.as_ref().ok()
     }
 
-    /// The object, or a sentence that names it and says why it cannot be understood.
+    /// Returns the object, or an error message that names it.
     pub(crate) fn read(self) -> Result<T, String> {
         let text = |part: Option<String>| part.unwrap_or_default();
         let (namespace, name) = (text(self.meta.namespace), text(self.meta.name));
         self.read.map_err(|why| {
             let word = T::WORD;
-            format!("{word} {namespace}/{name} cannot be understood and is left out: {why}")
+            format!("skipping invalid {word} {namespace}/{name}: {why}")
         })
     }
 }
@@ -152,18 +153,18 @@ mod tests {
         let list: ObjectList<Guarded<PodWire>> = serde_json::from_str(&list.to_string()).unwrap();
         assert!(list.items[0].clone().read().is_ok());
         let told = list.items[1].clone().read().unwrap_err();
-        assert!(told.contains("pod ns/bad cannot be understood"), "{told}");
+        assert!(told.contains("skipping invalid pod ns/bad"), "{told}");
     }
 
     #[test]
     fn an_event_of_a_watch_is_read_with_its_version() {
         let event = json!({"type": "MODIFIED", "object": manifest("p", &json!({"nodeName": "n"}))});
-        // As the API server writes it: the type comes first.
+        // Use the API server's field order, with `type` first.
         let text = format!(r#"{{"type":"MODIFIED","object":{}}}"#, event["object"]);
         let WatchEvent::Modified(pod) =
             serde_json::from_str::<WatchEvent<Guarded<PodWire>>>(&text).unwrap()
         else {
-            panic!("another event")
+            panic!("unexpected event type")
         };
         assert_eq!(pod.meta().resource_version.as_deref(), Some("7"));
         let read = pod.read().unwrap();

@@ -1,10 +1,10 @@
-//! Reads a Job as one request for all of its pods, and builds the JSON patches that the controller writes on Jobs
-//! (docs/internals/design.md 5.11).
+//! Converts a Job to a single request covering all of its pods, and builds the controller's JSON
+//! patches for Jobs (docs/internals/design.md 5.11).
 //!
-//! A Job asks "as a whole" if its own annotations ask for the slots of all its pods together, and no reason in
-//! [`LeftAlone`] applies. Any other Job is left alone: it becomes a request for nothing, with an open gate. The policies in
-//! `charts/sluice/templates/admission/job-*.yaml` have the same rules for which Jobs ask as a whole, and
-//! `tests/cases/jobs.yaml` is run against both. Decides nothing about slots.
+//! A Job requests slots "as a whole" if its own annotations contain a request and no [`LeftAlone`]
+//! reason applies. Any other Job becomes an empty request with an open gate. The policies in
+//! `charts/sluice/templates/admission/job-*.yaml` implement the same rule, and
+//! `tests/cases/jobs.yaml` is run against both.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::ledger::{
     RequestView, Wants,
 };
 
-/// The parts of a Job that are read.
+/// The subset of a Job that the controller deserializes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct JobWire {
@@ -83,55 +83,56 @@ struct JobConditionWire {
     status: String,
 }
 
-/// What else suspends and resumes a Job.
+/// Another controller that suspends and resumes a Job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Starter {
-    /// Kueue, by a label of the Job.
+    /// Kueue, identified by a label on the Job.
     Kueue,
-    /// The controller that owns the Job. A CronJob is none, because it creates its Jobs and leaves them alone.
+    /// The Job's owner. CronJobs are excluded because they never suspend or resume the Jobs they
+    /// create.
     Owner,
 }
 
-/// Why a Job with our annotations does not ask as a whole.
+/// The reason why Sluice ignores a Job's own annotations, instead of granting it slots as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeftAlone {
-    /// None of its annotations asks for anything.
+    /// The Job's annotations contain no request.
     AsksNothing,
-    /// Its pod template asks too, and then only the template counts.
+    /// The pod template also has a request, which takes precedence.
     TemplateAsks,
-    /// Kueue suspends and resumes it.
+    /// Kueue suspends and resumes the Job.
     Kueue,
-    /// It is owned by a controller other than a CronJob, which resumes the Job itself.
+    /// The Job is owned by a controller other than a CronJob, which resumes it.
     Owned,
 }
 
 impl LeftAlone {
-    /// One sentence for people.
+    /// Returns a human-readable explanation.
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::AsksNothing => {
-                "the Job has none of sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
+                "the Job has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits"
             }
             Self::TemplateAsks => {
-                "its pod template asks for slots, so each pod takes its own, and the annotations of the Job do not count"
+                "the Job's pod template requests slots, so each pod acquires its own and the Job's sluice.dev annotations have no effect"
             }
             Self::Kueue => {
-                "Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its own annotations do not count; write them into its pod template"
+                "Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to spec.template.metadata.annotations"
             }
             Self::Owned => {
-                "its controller starts this Job, so its own annotations do not count; write them into its pod template"
+                "another controller starts this Job, so its sluice.dev annotations have no effect: move them to spec.template.metadata.annotations"
             }
         }
     }
 }
 
 impl JobWire {
-    /// The PriorityClass of its pods; empty for the default one.
+    /// Returns the PriorityClass name of the Job's pods, or an empty string for the default.
     pub(in crate::controller) fn priority_class(&self) -> &str {
         &self.spec.template.spec.priority_class_name
     }
 
-    /// What else suspends and resumes it; `None` if nothing does.
+    /// Returns the other controller that suspends and resumes this Job, if any.
     pub(crate) fn starter(&self) -> Option<Starter> {
         let mut owners = self.metadata.owner_references.iter();
         let owner = owners.find(|it| it.controller == Some(true));
@@ -147,7 +148,7 @@ impl JobWire {
         }
     }
 
-    /// Why it does not ask for slots as a whole; `None` if it does.
+    /// Returns why this Job does not request slots as a whole, or `None` if it does.
     pub fn left_alone(&self) -> Option<LeftAlone> {
         if !asks(&self.metadata.annotations) {
             return Some(LeftAlone::AsksNothing);
@@ -161,7 +162,7 @@ impl JobWire {
         })
     }
 
-    /// It runs, and no pod of it was ever created.
+    /// Returns whether the Job is running but has never had a pod.
     pub(crate) fn lacks_pods(&self) -> bool {
         let status = &self.status;
         let pods = [
@@ -182,13 +183,13 @@ impl JobWire {
     }
 }
 
-/// Reads a Job. `own_priority` is the priority that its pods get from their PriorityClass.
+/// Converts a Job to a request. `own_priority` is the priority from its pods' PriorityClass.
 pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> RequestView {
     let view = carried(&wire.metadata, own_priority, priority_max);
     let is_left_alone = wire.left_alone().is_some();
     let is_told = wire.metadata.annotations.contains_key(names::GRANTED);
     let suspended = wire.spec.suspend;
-    // A Job that was started by hand and then suspended holds its slots until its pods have stopped.
+    // A Job that was started manually and then suspended holds its slots until its pods terminate.
     let has_pods = wire.status.active > 0 || wire.status.terminating > 0;
     let waits = suspended && !has_pods;
     let failing =
@@ -225,12 +226,13 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
     }
 }
 
-const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot ask for slots as a whole, because its pods cannot be told from others; write the annotation into its pod template";
+const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably: move the annotations to spec.template.metadata";
 
-/// The operations on a Job, without the test of its uid. `None` if they are the same as for a pod.
+/// Returns the patch operations for a Job, excluding the uid test, or `None` if they are the same
+/// as for a pod.
 ///
-/// These patches test that the Job has no record of a grant. A user may suspend a Job that has its slots, and the Job then
-/// looks as if it waited.
+/// These patches test that the Job has no grant record, because a granted Job that a user has
+/// suspended is otherwise indistinguishable from a waiting one.
 pub(super) fn job_operations(action: &RequestAction) -> Option<Vec<PatchOperation>> {
     let still_waits = [
         test(&annotation_path(names::GRANTED), json!(null)),
@@ -244,8 +246,8 @@ pub(super) fn job_operations(action: &RequestAction) -> Option<Vec<PatchOperatio
             operations.push(test(&attempt, optional(from.as_ref())));
             operations.push(add(&attempt, json!(to.to_string())));
         }
-        // With these values, the Job controller creates no pod, and fails the Job when the deadline of one second has
-        // passed.
+        // With these values the Job controller creates no pods, and fails the Job after the
+        // one-second deadline.
         RequestAction::Fail { .. } => {
             operations.push(test(&attempt, json!(names::TIMED_OUT)));
             operations.push(add("/spec/parallelism", json!(0)));
@@ -299,7 +301,7 @@ mod tests {
         });
         assert!(suspended.is_gate_open() && suspended.job.unwrap().suspended);
         let by_hand = read(|job| job["status"]["terminating"] = 1.into());
-        assert!(by_hand.is_gate_open(), "its pods are being stopped");
+        assert!(by_hand.is_gate_open(), "its pods are still terminating");
     }
 
     #[test]
@@ -347,10 +349,11 @@ mod tests {
         };
         let failing = given_up(0);
         assert!(!failing.is_gate_open() && failing.job.unwrap().failing);
-        assert!(given_up(1).is_gate_open(), "its user has changed that");
+        assert!(given_up(1).is_gate_open(), "the user changed parallelism");
     }
 
-    /// The same table is run against the admission policies and the webhook (`tests/it/policies/jobs.rs`).
+    /// `tests/it/policies/jobs.rs` runs the same cases against the admission policies and the
+    /// webhook.
     #[test]
     fn which_jobs_ask_as_a_whole() {
         let cases: Vec<Value> =

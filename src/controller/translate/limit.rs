@@ -1,4 +1,4 @@
-//! Reads a limit or lock as the ledger sees it.
+//! Converts a limit or lock to the ledger's [`LimitObject`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::api::names;
 use crate::convert::{limit_spec, lock_spec};
 use crate::ledger::{LimitKey, LimitKind, LimitObject, Micros, Name, Outside, Owner, Parsed, Uid};
 
-/// Maximum number of uids that are read from the release annotation.
+/// Maximum number of uids read from the release annotation.
 pub(crate) const RELEASES_MAX: usize = 1_000;
-/// Maximum number of characters that people are shown of an operator's reason for a quarantine.
+/// Maximum number of characters displayed from an operator's quarantine reason.
 const QUARANTINE_CHARS_MAX: usize = 200;
 
-/// The parts of a limit or lock that are read from the API server's JSON. Spec and status are parsed separately, because
-/// one of them may be broken.
+/// The subset of a limit or lock that the controller deserializes. Spec and status are parsed
+/// separately because either may be invalid.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct LimitWire {
@@ -38,14 +38,14 @@ impl Wire for LimitWire {
     }
 }
 
-/// Reads a limit or lock.
+/// Converts a limit or lock from a dynamic object.
 pub fn limit(kind: LimitKind, object: DynamicObject) -> LimitObject {
-    // An object that was read has metadata of the right types.
+    // This cannot fail: the metadata of a `DynamicObject` is already well typed.
     let wire = serde_json::to_value(object).and_then(serde_json::from_value);
     limit_of(kind, wire.unwrap_or_default())
 }
 
-/// The same from the API server's JSON. If the spec or the status is broken, a message takes its place.
+/// Like [`limit`], from the wire type. An invalid spec or status is replaced by its error message.
 pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
     let meta = wire.metadata;
     let spec = wire.spec.as_ref().map_or("null", |it| it.get());
@@ -89,8 +89,10 @@ fn text(error: serde_json::Error) -> String {
     error.to_string()
 }
 
-/// The family of a worker's limit. Backups are often restored without owner references. Then only our annotation tells that the
-/// limit was made for a worker.
+/// Returns the family that owns a worker's limit.
+///
+/// Backups are often restored without owner references, in which case only the annotation
+/// identifies the limit as derived.
 fn owner(meta: &MetaWire) -> Option<Owner> {
     let annotation = |key| meta.annotations.get(key);
     let generation = annotation(names::PARENT_GENERATION)?.parse().ok()?;
@@ -109,7 +111,7 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
     })
 }
 
-/// The reason that an operator gave for setting the object aside, cut to the length that people are shown.
+/// Returns the operator's quarantine reason, truncated for display.
 fn set_aside(meta: &MetaWire) -> Option<Arc<str>> {
     let said = meta.annotations.get(names::QUARANTINE)?;
     let shown: String = said.chars().take(QUARANTINE_CHARS_MAX).collect();
@@ -120,7 +122,7 @@ fn set_aside(meta: &MetaWire) -> Option<Arc<str>> {
     })
 }
 
-/// What is used outside Sluice. A text that cannot be read must not count as 0.
+/// Parses the reported usage outside Sluice. An invalid value is an error, and must not count as 0.
 fn outside(meta: &MetaWire) -> Result<Option<Outside>, String> {
     let Some(text) = meta.annotations.get(names::OUTSIDE) else {
         return Ok(None);
@@ -135,7 +137,7 @@ fn outside(meta: &MetaWire) -> Result<Option<Outside>, String> {
     let shown: String = text.chars().take(QUARANTINE_CHARS_MAX).collect();
     read.map(Some).ok_or_else(|| {
         format!(
-            "the annotation {} is {shown:?}; it has to be a number and a time, as in \"18 2026-12-23T19:30:00Z\"",
+            "invalid {} annotation {shown:?}: expected a number and a timestamp, such as \"18 2026-12-23T19:30:00Z\"",
             names::OUTSIDE
         )
     })
@@ -154,7 +156,7 @@ fn released(meta: &MetaWire) -> BTreeSet<Uid> {
         .collect()
 }
 
-/// Labels as the ledger has them.
+/// Converts labels to the ledger's representation.
 pub(crate) fn label_map(labels: Option<BTreeMap<String, String>>) -> BTreeMap<Name, Name> {
     labels
         .into_iter()

@@ -1,7 +1,7 @@
-//! Converts between the API's objects and the ledger's plain data.
+//! Pure conversions between API objects and the ledger's plain data.
 //!
-//! Pure. What cannot be parsed becomes a message for people, and never an error that stops the controller. Decides nothing
-//! about slots. Tested here by round trips and by what the API server really sends (`tests/it`).
+//! A parse failure becomes a message for the user, never an error that stops the controller.
+//! Covered by round-trip tests here, and against real API server output in `tests/it`.
 
 mod child;
 mod claim;

@@ -1,4 +1,6 @@
-//! Builds the JSON patch for each action on a request. Every patch tests the uid, and everything on which the decision was
+//! Builds the JSON patch for each action on a request.
+//!
+//! Every patch is a compare-and-swap: it tests the uid and every field on which the decision was
 //! based (docs/internals/design.md 5.1).
 
 use serde_json::{Value, json};
@@ -13,7 +15,7 @@ use crate::ledger::{
     Amount, Attempt, HolderKind, LimitKind, Name, OpenGate, RequestAction, RequestPatch,
 };
 
-/// The JSON patch for an action, and the part of the object that it changes.
+/// Returns the subresource to patch and the JSON patch for an action.
 pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>) {
     let mut operations = vec![test("/metadata/uid", json!(patch.uid.as_str()))];
     if patch.kind == HolderKind::Job
@@ -54,15 +56,15 @@ pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>)
             Subresource::Main
         }
         RequestAction::Fail { reason, message } => {
-            // Fails the pod only if its attempt is still `timed-out`: an older version of the pod may have been restored
-            // from a backup.
+            // Fail the pod only if its attempt is still `timed-out`: an older version may have been
+            // restored from a backup.
             let attempt = annotation_path(names::ATTEMPT);
             operations.push(test(&attempt, json!(names::TIMED_OUT)));
             operations.push(add("/status/phase", json!("Failed")));
             operations.push(add("/status/reason", json!(reason)));
             operations.push(add("/status/message", json!(message.as_ref())));
-            // kubectl shows a pod as SchedulingGated for as long as this condition says so. Nothing else writes
-            // conditions of a pod that is gated.
+            // kubectl displays the pod as SchedulingGated until this condition changes. Overwriting
+            // is safe because nothing else writes a gated pod's conditions.
             let unscheduled = json!({
                 "type": "PodScheduled", "status": "False", "reason": reason, "message": message.as_ref(),
             });
@@ -77,7 +79,7 @@ pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>)
     (part, operations)
 }
 
-/// Tests that everything in the request on which the grant was based is unchanged.
+/// Returns `test` operations for every part of the request on which the grant was based.
 pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
     let text = &opening.text;
     let annotations = [
@@ -97,7 +99,7 @@ pub(super) fn request_tests(opening: &OpenGate) -> Vec<PatchOperation> {
 
 fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperation> {
     let mut operations = request_tests(opening);
-    // Slots are granted only when all other gates of the pod are open, so ours must be the only gate.
+    // Slots are granted only after all other gates are removed, so Sluice's must be the only one.
     let gates = json!([{"name": names::GATE}]);
     operations.push(test("/spec/schedulingGates", gates));
     operations.push(remove("/spec/schedulingGates"));
@@ -125,7 +127,7 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
     operations
 }
 
-/// The record of a grant.
+/// Builds the grant record.
 pub(super) fn record(opening: &OpenGate) -> Granted {
     let attempt = match opening.attempt {
         Attempt::Number(number) => number,
@@ -137,7 +139,7 @@ pub(super) fn record(opening: &OpenGate) -> Granted {
     }
 }
 
-/// A lease as it is written into the records of pods and claims.
+/// Converts a lease to its form in the grant record of a pod or claim.
 pub(super) fn granted_lease(lease: &crate::ledger::GrantedLease) -> GrantedLease {
     let (slots, mode) = match lease.amount {
         Amount::Slots(slots) | Amount::Rate(slots) => (Some(slots), None),
@@ -178,7 +180,7 @@ pub(crate) fn remove(path: &str) -> PatchOperation {
     }
 }
 
-/// A JSON object without the fields that are null.
+/// Removes the null fields from a JSON object.
 pub(super) fn without_nulls(mut object: Value) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|_, value| !value.is_null());
@@ -186,7 +188,7 @@ pub(super) fn without_nulls(mut object: Value) -> Value {
     object
 }
 
-/// The value for the test of an optional text. `null` passes only if the key is absent.
+/// Returns the `test` value for an optional string. `null` matches only an absent key.
 pub(super) fn optional(text: Option<&Name>) -> Value {
     text.map_or(Value::Null, |text| json!(text.as_str()))
 }
@@ -195,7 +197,7 @@ pub(super) fn annotation_path(key: &str) -> String {
     metadata_path("annotations", key)
 }
 
-/// Where a label or an annotation is: a JSON pointer with its escapes (RFC 6901).
+/// Returns the escaped JSON pointer (RFC 6901) to a label or annotation.
 pub(crate) fn metadata_path(map: &str, key: &str) -> String {
     let key = key.replace('~', "~0").replace('/', "~1");
     format!("/metadata/{map}/{key}")

@@ -1,4 +1,4 @@
-//! Reads a pod as a request.
+//! Converts a pod to a request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::ledger::{
     Progress, RequestText, RequestView, Span, Token, Version, Wants,
 };
 
-/// Reads a pod. `priority_max` is the highest priority an annotation may ask for beyond the pod's own.
+/// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
+/// request above the pod's own.
 pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
     RequestView {
@@ -32,7 +33,8 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     }
 }
 
-/// Reads the request in the metadata of a pod or a Job. The caller adds its gates, and what is known about its end.
+/// Builds a request from the metadata of a pod or Job. The caller fills in the gates and the
+/// termination state.
 pub(super) fn carried(
     meta: &MetaWire,
     own_priority: i32,
@@ -53,7 +55,7 @@ pub(super) fn carried(
     let ask = match spec {
         Ok(Some(spec)) => Ask::Wants(wants(&spec, &namespace)),
         Ok(None) => Ask::Bad(
-            "it has our gate or label, but none of sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".into(),
+            "the object has Sluice's gate or label, but none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".into(),
         ),
         Err(bad) => Ask::Bad(bad.to_string().into()),
     };
@@ -84,8 +86,8 @@ pub(super) fn carried(
     }
 }
 
-/// The priority of a request. An annotation may lower the priority that the pod has from its class, and may raise it as far
-/// as the operator allows.
+/// Returns a request's priority. An annotation can lower the PriorityClass value freely, but can
+/// raise it only up to the operator's maximum.
 pub(super) fn effective_priority(own: i32, asked: Option<i32>, most: Option<i32>) -> i32 {
     match asked {
         Some(asked) => asked.min(own.max(most.unwrap_or(own))),
@@ -93,8 +95,9 @@ pub(super) fn effective_priority(own: i32, asked: Option<i32>, most: Option<i32>
     }
 }
 
-/// An annotation as it is kept in memory. Slots are never granted for an annotation that is too long, so its beginning and
-/// its length are enough to notice a change. A tenant's 256 KiB must not stay in memory.
+/// Truncates an oversized annotation so that a tenant cannot pin 256 KiB in memory.
+///
+/// Such an annotation is never granted, so its prefix and length are enough to detect a change.
 fn kept(text: &str) -> Name {
     if text.len() <= request::MAX_ANNOTATION_BYTES {
         return text.into();
@@ -117,13 +120,13 @@ fn labels(meta: &MetaWire) -> BTreeMap<Name, Name> {
     meta.labels.iter().map(pair).collect()
 }
 
-/// Whether an object with these labels is watched.
+/// Returns whether `labels` include the managed label, which makes the controller watch the object.
 pub(crate) fn is_managed(labels: &BTreeMap<String, String>) -> bool {
     let label = labels.get(names::MANAGED);
     label.is_some_and(|value| value == names::MANAGED_VALUE)
 }
 
-/// Whether an object with these annotations asks for anything.
+/// Returns whether `annotations` request slots or locks.
 pub(crate) fn asks(annotations: &BTreeMap<String, String>) -> bool {
     let mut keys = names::ASKING_ANNOTATIONS.iter();
     keys.any(|key| annotations.contains_key(*key))
@@ -186,7 +189,8 @@ fn amount(amount: ApiAmount) -> Amount {
     }
 }
 
-/// The record of the grant by which the gate was opened. `None` if no controller can have written it.
+/// Parses the grant record written when the gate was opened. Returns `None` if no controller could
+/// have written it.
 fn granted(text: &str) -> Option<Granted> {
     let record = GrantedRecord::parse(text).ok()?;
     let leases = record.leases.iter().map(lease_granted);
@@ -196,7 +200,7 @@ fn granted(text: &str) -> Option<Granted> {
     })
 }
 
-/// Reads a lease from the record of a pod or a claim.
+/// Converts a lease from the grant record of a pod or claim.
 pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
     let mention = lease.mention().ok()?;
     Some(GrantedLease {

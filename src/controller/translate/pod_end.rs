@@ -7,10 +7,11 @@ use super::guarded::MetaWire;
 use super::pod_wire::{ConditionWire, ContainerStatusWire, PodWire};
 use crate::ledger::{Containers, PodPhase, Progress};
 
-/// Beginning of the message of a pod that the kubelet did not admit. Such a pod has no container statuses.
+/// Prefix of the status message of a pod that the kubelet did not admit. Such a pod has no
+/// container statuses.
 const REFUSED: &str = "Pod was rejected: ";
 
-/// Reads a pod's status.
+/// Extracts the termination state from a pod's status.
 pub(super) fn progress(pod: &PodWire) -> Progress {
     let phase = match pod.status.phase.as_deref() {
         Some("Succeeded" | "Failed") => PodPhase::Terminal,
@@ -114,7 +115,7 @@ mod tests {
         json!([{"name": "c", "state": {"waiting": {"reason": reason}}}])
     }
 
-    /// The conditions of a pod, by the reason of `Ready` and whether it has a sandbox.
+    /// Builds pod conditions with the given `Ready` reason and sandbox state.
     fn conditions(ready: &str, sandbox: bool) -> Value {
         let sandbox = if sandbox { "True" } else { "False" };
         json!([
@@ -158,7 +159,8 @@ mod tests {
             initializing(ended, running()),
             Containers::SomeNotTerminated
         );
-        // The kubelet was still at work, or had not begun, when another component wrote the phase.
+        // Another component wrote the phase before the kubelet had started or finished the
+        // teardown.
         for conditions in [
             conditions("PodFailed", true),
             conditions("ContainersNotReady", false),

@@ -1,8 +1,9 @@
-//! The parts of a pod that are read from the API server's JSON.
+//! Minimal deserialization types for pods.
 //!
-//! Pods are most of what a controller reads: twice for each grant, once as the answer and once from the watch. So only the
-//! few fields that are used are parsed, directly from the text (the managed fields of a pod are half of it). Decides
-//! nothing. Tested in `guarded` and by what the API server really sends (`tests/it`).
+//! Pods dominate the controller's input: each grant delivers the pod twice, in the patch response
+//! and from the watch. Only the fields in use are therefore deserialized, directly from the JSON
+//! text (`managedFields` is half of a pod). Tested in `parse_guard`, and against real API server
+//! output in `tests/it`.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -11,7 +12,7 @@ use super::guarded::{MetaWire, Wire};
 #[cfg(feature = "cli")]
 use crate::api::names;
 
-/// The parts of a pod that are read.
+/// The subset of a pod that the controller deserializes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PodWire {
@@ -22,7 +23,7 @@ pub struct PodWire {
 
 #[cfg(feature = "cli")]
 impl PodWire {
-    /// The scheduling gates that are not ours.
+    /// Returns the names of the scheduling gates other than Sluice's.
     pub(crate) fn other_gates(&self) -> impl Iterator<Item = &str> {
         let gates = self.spec.scheduling_gates.iter();
         gates
@@ -39,7 +40,7 @@ impl Wire for PodWire {
     }
 }
 
-/// The parts of a pod's spec that are read.
+/// The deserialized subset of a pod's spec.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct PodSpecWire {
@@ -54,12 +55,12 @@ pub(super) struct GateWire {
     pub(super) name: String,
 }
 
-/// The parts of a pod's status that are read.
+/// The deserialized subset of a pod's status.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct PodStatusWire {
     pub(crate) phase: Option<String>,
-    /// Only used in texts for people.
+    /// Used only for display.
     #[cfg(feature = "cli")]
     pub(crate) reason: Option<String>,
     pub(crate) message: Option<String>,
@@ -78,7 +79,7 @@ pub(crate) struct ConditionWire {
     pub(super) observed_generation: Option<i64>,
     #[serde(default)]
     pub(crate) reason: Option<String>,
-    /// Only used in texts for people.
+    /// Used only for display.
     #[cfg(feature = "cli")]
     #[serde(default)]
     pub(crate) message: Option<String>,

@@ -1,6 +1,6 @@
-//! Converts between the status of a limit or lock and the ledger's record.
+//! Converts between the status of a limit or lock and the ledger's [`LimitState`].
 //!
-//! Fields that this version does not know are kept, on the status and on each lease.
+//! Unknown fields are preserved, both on the status and on each lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::ledger::{
     LimitState, LimitWords, Micros, Name, StatusWrite, Token, later_format,
 };
 
-/// The number that stands for the attempt `timed-out` in a lease. It is higher than every attempt that has a number.
+/// The encoding of the `timed-out` attempt in a lease. Greater than every numbered attempt.
 const LAST_ATTEMPT: i64 = crate::api::claim::LAST_ATTEMPT;
 
-/// How an amount is written in a lease.
+/// The wire representation of a lease's amount.
 trait AmountWire: Sized + Copy + DeserializeOwned + Serialize {
     fn read(self) -> Result<(Amount, Option<Decay>), String>;
     fn write(amount: Amount, comes_back: Option<Decay>) -> Self;
@@ -35,8 +35,8 @@ trait AmountWire: Sized + Copy + DeserializeOwned + Serialize {
 
 impl AmountWire for SlotCount {
     fn read(self) -> Result<(Amount, Option<Decay>), String> {
-        let slots =
-            u32::try_from(self.slots).map_err(|_| format!("a lease has {} slots", self.slots))?;
+        let slots = u32::try_from(self.slots)
+            .map_err(|_| format!("invalid slot count {} in a lease", self.slots))?;
         let amount = if self.rate {
             Amount::Rate(slots)
         } else {
@@ -77,7 +77,7 @@ impl AmountWire for LockHold {
     }
 }
 
-/// Reads a status. An absent status is the empty record.
+/// Parses a status. An absent status yields the default state.
 pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<LimitState, String> {
     if text == "null" {
         return Ok(LimitState::default());
@@ -105,14 +105,14 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
     }
 }
 
-/// The field that every format has.
+/// The one field that is common to all status formats.
 #[derive(Deserialize)]
 struct Numbered {
     schema: i64,
 }
 
-/// Parses a status. If it has a later format, the error says so, which tells people more than the place where parsing
-/// failed.
+/// Deserializes a status. If that fails because the format is newer, reports the format instead of
+/// the less helpful parse error.
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_json::from_str(text).map_err(|error| match serde_json::from_str(text) {
         Ok(Numbered { schema }) if schema > STATUS_SCHEMA => later_format(schema),
@@ -151,8 +151,8 @@ fn record<A: AmountWire>(status: LedgerStatus<A>, namespace: &Name) -> Result<Li
 }
 
 fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, String> {
-    let attempt =
-        attempt_of(lease.attempt).map_err(|why| format!("the lease of {} has {why}", lease.uid))?;
+    let attempt = attempt_of(lease.attempt)
+        .map_err(|why| format!("invalid lease for {}: {why}", lease.uid))?;
     let (amount, comes_back) = lease.amount.read()?;
     Ok(Lease {
         uid: lease.uid.into(),
@@ -176,16 +176,16 @@ fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, S
     })
 }
 
-/// Reads an attempt from its number.
+/// Decodes an attempt from its wire number.
 pub(super) fn attempt_of(attempt: i64) -> Result<Attempt, String> {
     match u32::try_from(attempt) {
         Ok(number) => Ok(Attempt::Number(number)),
         Err(_) if attempt == LAST_ATTEMPT => Ok(Attempt::TimedOut),
-        Err(_) => Err(format!("attempt {attempt}")),
+        Err(_) => Err(format!("attempt {attempt} is out of range")),
     }
 }
 
-/// The number of an attempt.
+/// Encodes an attempt as its wire number.
 pub(super) fn attempt_number(attempt: Attempt) -> i64 {
     match attempt {
         Attempt::Number(number) => i64::from(number),
@@ -202,7 +202,7 @@ fn level(level: &ApiLevel) -> Result<Level, String> {
             parts_per_slot,
         }),
         _ => Err(format!(
-            "level {} of {} a slot is none",
+            "invalid level: {} units with {} units per slot",
             level.units, level.units_per_slot
         )),
     }
@@ -229,7 +229,7 @@ pub(super) fn micros(time: &Time) -> Micros {
 }
 
 pub(super) fn time(micros: Micros) -> Time {
-    // The API keeps whole seconds.
+    // The API stores whole seconds.
     let seconds = i64::try_from(micros.0 / 1_000_000).unwrap_or(0);
     Time(Timestamp::from_second(seconds).unwrap_or(Timestamp::UNIX_EPOCH))
 }
@@ -256,7 +256,7 @@ fn condition(condition: ApiCondition) -> (Arc<str>, Condition) {
     (condition.type_.into(), read)
 }
 
-/// The status as it is written to the API server.
+/// Serializes a status for the API server.
 pub fn status_json(kind: LimitKind, status: &LimitState, namespace: &Name) -> Value {
     let written = match kind {
         LimitKind::Limit => {
@@ -276,7 +276,7 @@ pub fn status_json(kind: LimitKind, status: &LimitState, namespace: &Name) -> Va
                 taken: status
                     .taken
                     .map(|taken| taken.try_into().unwrap_or(i32::MAX)),
-                // The API server fills it in.
+                // Set by the API server.
                 selector: None,
                 workers,
                 level,
@@ -342,7 +342,8 @@ fn conditions(conditions: &BTreeMap<Arc<str>, Condition>) -> Vec<ApiCondition> {
     conditions.iter().map(write).collect()
 }
 
-/// The JSON patch that writes a status, on condition of its uid, generation and batch instead of its version.
+/// Returns a JSON patch that writes a status, conditional on the uid, generation and batch instead
+/// of the resource version.
 pub fn status_patch(
     write: &StatusWrite,
     generation: i64,
@@ -360,7 +361,8 @@ pub fn status_patch(
     operations
 }
 
-/// The JSON patch that writes the conditions alone, if the limit still has the version from which they were computed.
+/// Returns a JSON patch that writes only the conditions, provided that the limit is still at the
+/// version they were computed from.
 pub fn words_patch(words: &LimitWords) -> Vec<PatchOperation> {
     vec![
         test("/metadata/uid", json!(words.uid.as_str())),
