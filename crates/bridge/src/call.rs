@@ -1,7 +1,7 @@
-//! A call: work that runs somewhere else, and a handle to its result.
+//! Submitting work to another thread, and the handle to its result.
 //!
-//! It never runs anything itself: a [`Portal`] does. `shared.rs` has what happens to a call after a panic, a cancel, or
-//! the end of its portal.
+//! A [`Portal`] runs the work. `shared.rs` defines what happens to a call on a panic, on
+//! cancellation, or when its portal shuts down.
 
 use std::{
     fmt,
@@ -14,9 +14,9 @@ use super::{
     shared::{Claim, pair},
 };
 
-/// Work for [`call`]: closures for every portal, and futures for an [`IoThread`].
+/// Work that [`call`] accepts: a closure for any portal, or a future for an [`IoThread`].
 ///
-/// `Kind` only keeps the two apart. The compiler always infers it.
+/// `Kind` only disambiguates the two implementations, and is always inferred.
 ///
 /// ```
 /// use sluice_bridge::{Call, IoThread, Work, call, io_thread};
@@ -29,14 +29,14 @@ use super::{
 /// assert_eq!(twice(&io_thread(), async { 5 }), 10);
 /// ```
 pub trait Work<P: ?Sized, Kind> {
-    /// What the call results in.
+    /// The result type of the work.
     type Output;
 
-    /// Hands the work over to the portal. `cancel` becomes the [`Cancel`] of the call.
+    /// Submits the work to `portal`, with `cancel` as the call's [`Cancel`].
     fn start(self, portal: &P, cancel: Cancel) -> Call<Self::Output>;
 }
 
-/// The kind of [`Work`] that is a closure.
+/// Marker for [`Work`] that is a closure.
 ///
 /// ```
 /// use sluice_bridge::{Closure, IoThread, Work};
@@ -47,7 +47,7 @@ pub trait Work<P: ?Sized, Kind> {
 #[derive(Debug)]
 pub enum Closure {}
 
-/// The kind of [`Work`] that is a future.
+/// Marker for [`Work`] that is a future.
 ///
 /// ```
 /// use sluice_bridge::{Asynchronous, IoThread, Work};
@@ -91,10 +91,10 @@ where
     }
 }
 
-/// Runs a closure at a portal, or a future on an [`IoThread`], and gives a handle to its result.
+/// Runs a closure on a portal, or a future on an [`IoThread`], and returns a handle to its result.
 ///
-/// The call is cancelled together with the call that this code is part of, if any ([`Cancel::current`]). If the portal
-/// takes no work, the call has ended with [`CallError::Closed`].
+/// The new call is cancelled together with the enclosing call, if any (see [`Cancel::current`]). If
+/// the portal rejects the work, the call completes with [`CallError::Closed`].
 ///
 /// ```
 /// use sluice_bridge::{call, io_thread, WorkerThread};
@@ -113,9 +113,9 @@ where
     work.start(portal, Cancel::current().child())
 }
 
-/// Like [`call`], with a [`Cancel`] of the caller's choice in place of the current one.
+/// Like [`call`], but uses `cancel` instead of the current [`Cancel`].
 ///
-/// The deadline covers queueing and running.
+/// The deadline covers both queueing and execution.
 ///
 /// ```
 /// use sluice_bridge::{call_with, io_thread, CallError, Cancel};
@@ -133,9 +133,10 @@ where
     work.start(portal, cancel.child())
 }
 
-/// Work that was handed over. Wait for it with [`result`](Call::result), or await it.
+/// A handle to submitted work. Block on it with [`result`](Call::result), or await it.
 ///
-/// Dropping it, or the future that it was turned into, cancels the work; [`detach`](Call::detach) does not.
+/// Dropping the handle, or its future, cancels the work. Use [`detach`](Call::detach) to let it
+/// keep running.
 ///
 /// ```
 /// use sluice_bridge::{call, io_thread, CallError};
@@ -147,52 +148,55 @@ where
 /// assert!(endless.cancel());
 /// assert_eq!(endless.result(), Err(CallError::Cancelled));
 /// ```
-#[must_use = "a call that is dropped is cancelled: wait for it, await it or detach it"]
+#[must_use = "dropping a call cancels it; wait for it, await it or detach it"]
 pub struct Call<T> {
     claim: Claim<T>,
 }
 
 impl<T> Call<T> {
-    /// Blocks this thread until the call has ended, was cancelled, or its deadline passed.
+    /// Blocks until the call completes, is cancelled, or reaches its deadline.
     ///
-    /// After a cancel or a deadline this returns immediately. A closure that runs then continues until it checks its
-    /// [`Cancel`], and its result is dropped. A result that came before the deadline is returned.
+    /// On cancellation or timeout this returns immediately. A running closure continues until it
+    /// checks its [`Cancel`], and its result is dropped. A result that arrived before the deadline
+    /// is still returned.
     ///
     /// # Errors
-    /// [`CallError`]; [`Closed::OwnThread`](super::Closed::OwnThread) on an I/O thread, and on the
-    /// thread that is to run the call, unless it has ended already. Such a thread would wait for itself.
+    ///
+    /// Returns a [`CallError`] if the call produces no value. To prevent a deadlock, waiting for an
+    /// unfinished call on an I/O thread, or on the thread that must run it, fails with
+    /// [`Closed::OwnThread`](super::Closed::OwnThread).
     pub fn result(self) -> Result<T, CallError> {
         self.claim.wait(None, None)
     }
 
-    /// Cancels the call. Queued work never runs, running work is asked to stop, and a call that has ended does not
-    /// change.
+    /// Cancels the call. Queued work never runs, running work is signalled to stop, and a completed
+    /// call is unaffected.
     ///
-    /// Returns true if the call is cancelled, now or earlier. While the work is in a [`Shield`](super::Shield), true
-    /// only means that the cancel was requested.
+    /// Returns true if the call is now, or was already, cancelled. While the work holds a
+    /// [`Shield`](super::Shield), true only means that cancellation was requested.
     pub fn cancel(&self) -> bool {
-        // Requests the cancel before it checks the state: a call that ends in between has seen the request, or is not
-        // open.
+        // Cancel before checking the state: a call that completes in between has either observed
+        // the cancellation or is no longer open.
         self.claim.shared.cancel.cancel();
         self.claim.shared.is_cancelled()
     }
 
-    /// The [`Cancel`] of this call alone, to cancel it from elsewhere.
+    /// Returns a [`Cancel`] that cancels only this call.
     pub fn cancel_handle(&self) -> Cancel {
         self.claim.shared.cancel.clone()
     }
 
-    /// Whether the call has ended.
+    /// Returns whether the call has completed.
     pub fn is_done(&self) -> bool {
         !self.claim.shared.is_open()
     }
 
-    /// Lets the work continue without waiting for it.
+    /// Lets the work continue in the background, discarding its result.
     pub fn detach(mut self) {
         self.claim.cancel_on_drop = false;
     }
 
-    /// For code that waits in a way of its own.
+    /// Returns the receiving half, for custom wait loops.
     pub(super) fn claim(&self) -> &Claim<T> {
         &self.claim
     }
@@ -202,7 +206,7 @@ impl<T> IntoFuture for Call<T> {
     type Output = Result<T, CallError>;
     type IntoFuture = CallFuture<T>;
 
-    /// Awaits the result on any executor.
+    /// Returns a future for the result, which works on any executor.
     fn into_future(self) -> CallFuture<T> {
         let shared = &self.claim.shared;
         CallFuture {
@@ -221,7 +225,7 @@ impl<T> fmt::Debug for Call<T> {
     }
 }
 
-/// A [`Call`] that is awaited; dropping it cancels the work.
+/// The future for awaiting a [`Call`]. Dropping it cancels the work.
 ///
 /// ```
 /// use sluice_bridge::{call, CallFuture, WorkerThread};
@@ -231,10 +235,10 @@ impl<T> fmt::Debug for Call<T> {
 /// assert_eq!(futures::executor::block_on(reading), Ok(7));
 /// # Ok::<(), std::io::Error>(())
 /// ```
-#[must_use = "a future does nothing until it is awaited; dropped, it cancels the work"]
+#[must_use = "futures do nothing unless awaited; dropping this one cancels the work"]
 pub struct CallFuture<T> {
     claim: Claim<T>,
-    /// `None` if the runner itself ends the call at its deadline.
+    /// `None` if the runner enforces the deadline.
     cancelled: Option<Pin<Box<Cancelled>>>,
 }
 

@@ -1,8 +1,9 @@
-//! Cancelling and deadlines. Both are cooperative, and children inherit them from their parents.
+//! Hierarchical cancellation tokens with deadlines.
 //!
-//! Code asks a [`Cancel`] whether to stop; it is never interrupted. Deadlines use the monotonic clock, and never change
-//! after they were set. A node of the tree knows its parent, and wakes the waiting threads and tasks of the nodes below
-//! it.
+//! Cancellation is cooperative: code checks a [`Cancel`] and is never interrupted. Children inherit
+//! cancellation and deadlines from their parents. Deadlines are immutable and use the monotonic
+//! clock. Each node points to its parent, and stores the wakers of all threads and tasks waiting on
+//! it or its descendants.
 
 use std::{
     cell::RefCell,
@@ -25,14 +26,14 @@ thread_local! {
     static CURRENT: RefCell<Option<Cancel>> = const { RefCell::new(None) };
 }
 
-/// The number for the next waiting thread or task.
+/// The next listener ID.
 static LISTENERS: AtomicU64 = AtomicU64::new(0);
 
-/// A request to stop, with an optional deadline; clones are the same request.
+/// A cancellation token with an optional deadline. Clones share the same state.
 ///
-/// A call inherits the [`Cancel`] of the call that it is made in ([`Cancel::current`]), so cancelling the outer call
-/// also cancels the inner one. Whether work stops is up to the code: a closure calls [`check`], and a future on the I/O
-/// thread is dropped at its next await.
+/// A call inherits the [`Cancel`] of its enclosing call (see [`Cancel::current`]), so cancelling
+/// the outer call also cancels the inner one. Cancellation is cooperative: a closure must call
+/// [`check`], and a future on the I/O thread is dropped at its next await point.
 ///
 /// ```
 /// use sluice_bridge::{call_with, Cancel, CallError, WorkerThread};
@@ -63,8 +64,8 @@ struct Node {
 }
 
 impl Drop for Node {
-    /// Drops the parents in a loop. Recursion could overflow the stack, because the chain is as long as calls are
-    /// nested.
+    /// Drops the ancestors iteratively. The chain is as long as calls are nested, so recursion
+    /// could overflow the stack.
     fn drop(&mut self) {
         let mut above = self.parent.take();
         while let Some(Cancel { node }) = above {
@@ -77,33 +78,34 @@ impl Drop for Node {
 struct State {
     cancelled: bool,
     shields: usize,
-    /// One entry for each thread or task that waits now, on this node or one below it.
+    /// One waker for each thread or task waiting on this node or a descendant.
     listeners: BTreeMap<u64, Waker>,
 }
 
 impl Cancel {
-    /// Makes a [`Cancel`] without a deadline and without a parent.
+    /// Creates a [`Cancel`] with no deadline and no parent.
     pub fn new() -> Cancel {
         Cancel::node(None, None)
     }
 
-    /// Makes a [`Cancel`] with a deadline.
+    /// Creates a [`Cancel`] with a deadline.
     pub fn until(deadline: Instant) -> Cancel {
         Cancel::node(None, Some(deadline))
     }
 
-    /// Makes a [`Cancel`] with a deadline after this duration. If that is too long for the clock, it has no deadline.
+    /// Creates a [`Cancel`] that expires after `duration`. If that overflows the clock, there is no
+    /// deadline.
     pub fn within(duration: Duration) -> Cancel {
         Cancel::node(None, Instant::now().checked_add(duration))
     }
 
-    /// Makes a child, which is cancelled together with this one, or by itself.
+    /// Creates a child, which is cancelled with this token but can also be cancelled independently.
     #[must_use]
     pub fn child(&self) -> Cancel {
         Cancel::node(Some(self.clone()), None)
     }
 
-    /// Makes a child with a deadline of its own. The earlier of both deadlines counts.
+    /// Creates a child with its own deadline. The earlier of the two deadlines applies.
     #[must_use]
     pub fn child_within(&self, duration: Duration) -> Cancel {
         Cancel::node(Some(self.clone()), Instant::now().checked_add(duration))
@@ -120,7 +122,7 @@ impl Cancel {
         }
     }
 
-    /// The [`Cancel`] of the call that runs here. Outside of calls it is a new one that nothing cancels.
+    /// Returns the [`Cancel`] of the running call, or a new one outside of any call.
     ///
     /// ```
     /// use sluice_bridge::{io_thread, Cancel};
@@ -135,23 +137,23 @@ impl Cancel {
         current.unwrap_or_default().unwrap_or_default()
     }
 
-    /// Runs a closure with this as the current [`Cancel`], or with none.
+    /// Runs `body` with `cancel` as the current [`Cancel`].
     pub(super) fn with_current<R>(cancel: Option<Cancel>, body: impl FnOnce() -> R) -> R {
         with_local(&CURRENT, cancel, body)
     }
 
-    /// The earliest deadline of this one and its parents.
+    /// Returns the earliest deadline of this token and its ancestors.
     pub fn deadline(&self) -> Option<Instant> {
         self.chain().filter_map(|cancel| cancel.node.deadline).min()
     }
 
-    /// Asks all work that has this [`Cancel`], or a child of it, to stop.
+    /// Signals all work using this [`Cancel`], or one of its descendants, to stop.
     pub fn cancel(&self) {
         lock(&self.node.state).cancelled = true;
         self.wake();
     }
 
-    /// Whether [`check`](Cancel::check) fails.
+    /// Returns whether [`check`](Cancel::check) would fail.
     pub fn is_cancelled(&self) -> bool {
         self.check().is_err()
     }
@@ -159,8 +161,9 @@ impl Cancel {
     /// Returns an error if the work should stop.
     ///
     /// # Errors
-    /// [`CallError::Cancelled`] or [`CallError::TimedOut`], from this one or the nearest parent that has one. Never
-    /// while shielded.
+    ///
+    /// Returns [`CallError::Cancelled`] or [`CallError::TimedOut`] from the nearest token, starting
+    /// with this one, that is cancelled or expired. Never fails while shielded.
     pub fn check(&self) -> Result<(), CallError> {
         for Cancel { node } in self.chain() {
             let state = lock(&node.state);
@@ -180,12 +183,14 @@ impl Cancel {
         Ok(())
     }
 
-    /// Waits, on any executor, until [`check`](Cancel::check) fails, and returns its error.
+    /// Returns a future that resolves to the error once [`check`](Cancel::check) fails. Works on
+    /// any executor.
     pub fn cancelled(&self) -> Cancelled {
         Cancelled::new(self, io::timer)
     }
 
-    /// Like [`Cancel::cancelled`], for futures that only an I/O thread polls: they use the timer of that thread.
+    /// Like [`Cancel::cancelled`], but uses the current runtime's timer. Must only be polled on an
+    /// I/O thread.
     pub(super) fn cancelled_on_io(&self) -> Cancelled {
         Cancelled::new(self, |deadline| {
             let sleep = tokio::time::sleep_until(deadline.into());
@@ -196,8 +201,10 @@ impl Cancel {
         })
     }
 
-    /// Delays a cancel of this one and its children until the guard is dropped, for work that must not stop half-way.
-    /// Cancels and deadlines that came meanwhile take effect then.
+    /// Defers cancellation of this token and its descendants until the guard is dropped.
+    ///
+    /// Use this for work that must not stop halfway. Any cancellation or deadline that occurred in
+    /// the meantime takes effect on drop.
     pub fn shield(&self) -> Shield {
         lock(&self.node.state).shields += 1;
         Shield {
@@ -205,20 +212,22 @@ impl Cancel {
         }
     }
 
-    /// The next moment at which time alone may make `check` fail. Call this before `check`, so that a deadline that
-    /// passes between the two calls is not missed.
+    /// Returns the earliest deadline that is still in the future.
+    ///
+    /// Call this before `check`, so that a deadline that passes between the two calls is not
+    /// missed.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let now = Instant::now();
         let deadlines = self.chain().filter_map(|cancel| cancel.node.deadline);
         deadlines.filter(|deadline| *deadline > now).min()
     }
 
-    /// Wakes the waker at every change, until the returned value is dropped.
+    /// Registers `waker` to be woken on every state change, until the returned guard is dropped.
     pub(super) fn listen(&self, waker: &Waker) -> Listening {
         let id = LISTENERS.fetch_add(1, Ordering::Relaxed);
         for Cancel { node } in self.chain() {
             let former = lock(&node.state).listeners.insert(id, waker.clone());
-            debug_assert!(former.is_none(), "numbers are given once");
+            debug_assert!(former.is_none(), "listener IDs are unique");
         }
         Listening {
             cancel: self.clone(),
@@ -233,7 +242,7 @@ impl Cancel {
         }
     }
 
-    /// This one, its parent, and so on.
+    /// Iterates over this token and its ancestors.
     fn chain(&self) -> impl Iterator<Item = &Cancel> {
         std::iter::successors(Some(self), |cancel| cancel.node.parent.as_ref())
     }
@@ -254,7 +263,7 @@ impl fmt::Debug for Cancel {
     }
 }
 
-/// Delays the effect of a [`Cancel`] for as long as this guard lives: see [`Cancel::shield`].
+/// A guard that defers cancellation while it is alive. See [`Cancel::shield`].
 ///
 /// ```
 /// use sluice_bridge::Cancel;
@@ -266,7 +275,7 @@ impl fmt::Debug for Cancel {
 /// drop(shield);
 /// assert!(cancel.is_cancelled());
 /// ```
-#[must_use = "it shields for as long as it lives"]
+#[must_use = "the shield is removed when this guard is dropped"]
 #[derive(Debug)]
 pub struct Shield {
     cancel: Cancel,
@@ -279,7 +288,7 @@ impl Drop for Shield {
     }
 }
 
-/// The registration of a waker with a [`Cancel`] and all its parents.
+/// A waker's registration with a [`Cancel`] and all of its ancestors. Unregisters on drop.
 pub(super) struct Listening {
     cancel: Cancel,
     id: u64,

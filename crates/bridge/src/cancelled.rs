@@ -1,6 +1,6 @@
-//! A future that waits for a cancel or a deadline, on any executor.
+//! An executor-agnostic future that waits for cancellation or a deadline.
 //!
-//! A timer of an I/O thread watches the deadline, because the executor that polls the future may have no timers.
+//! The deadline uses a timer on an I/O thread, because the polling executor may have no timers.
 
 use std::{
     fmt,
@@ -11,13 +11,14 @@ use std::{
 
 use super::{CallError, Cancel, Closed, cancel::Listening};
 
-/// Ends at a deadline, or with an error if no thread can watch that deadline.
+/// A future that completes at a deadline, or fails if no thread can run the timer.
 pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
 
-/// Ends when a [`Cancel`] is cancelled or its deadline passes: see [`Cancel::cancelled`].
+/// A future that completes when a [`Cancel`] is cancelled or its deadline passes. See
+/// [`Cancel::cancelled`].
 ///
-/// Ends with [`CallError::Closed`] if there is no I/O thread to watch the deadline, because work that cannot be stopped
-/// in time should not continue.
+/// Resolves to [`CallError::Closed`] if no I/O thread can run the timer, because work whose
+/// deadline cannot be enforced should not continue.
 ///
 /// ```
 /// use sluice_bridge::{CallError, Cancel};
@@ -27,7 +28,7 @@ pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Sen
 /// cancel.cancel();
 /// assert_eq!(futures::executor::block_on(cancelled), CallError::Cancelled);
 /// ```
-#[must_use = "a future does nothing until it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct Cancelled {
     cancel: Cancel,
     listening: Option<(Waker, Listening)>,
@@ -51,7 +52,7 @@ impl Future for Cancelled {
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<CallError> {
         let this = &mut *self;
-        // Registers the waker before it checks, so that no change in between is missed.
+        // Register the waker before checking, to avoid a lost wakeup.
         let known = this.listening.as_ref();
         if !known.is_some_and(|(waker, _)| waker.will_wake(task.waker())) {
             let listening = this.cancel.listen(task.waker());
@@ -74,7 +75,8 @@ impl Future for Cancelled {
             };
             match timer.as_mut().poll(task) {
                 Poll::Pending => return Poll::Pending,
-                // The I/O thread that watched the deadline has ended, so the next one takes over.
+                // The timer fired, or its I/O thread exited. In the latter case, retry on the next
+                // thread.
                 Poll::Ready(Ok(()) | Err(CallError::Closed(Closed::Ended { .. }))) => {
                     this.timer = None;
                 }

@@ -1,7 +1,7 @@
-//! The context that work takes along to another thread: the tracing span, and values by their type.
+//! Context propagation across threads: the tracing span, and values keyed by type.
 //!
-//! It never has a [`Cancel`](super::Cancel): only calls inherit that. So work that is handed over without waiting for
-//! it is not cancelled together with its caller.
+//! A context never includes a [`Cancel`](super::Cancel), which only calls inherit. Fire-and-forget
+//! work is therefore not cancelled with its caller.
 
 use std::{
     any::{Any, TypeId},
@@ -17,17 +17,17 @@ use tracing::{Dispatch, Span, dispatcher, subscriber::NoSubscriber};
 
 use super::shared::with_local;
 
-/// One value for each type, so there are never more values than the program has types for them.
+/// One value per type, so the size is bounded by the number of types in use.
 type Values = Arc<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>;
 
 thread_local! {
     static VALUES: RefCell<Option<Values>> = const { RefCell::new(None) };
 }
 
-/// The tracing span (with its subscriber) and the registered values of a piece of work.
+/// The tracing span, its subscriber, and the registered values that accompany a piece of work.
 ///
-/// [`call`](super::call), [`Job::new`](super::Job::new) and [`IoThread::spawn`](super::IoThread::spawn)
-/// take it along automatically.
+/// [`call`](super::call), [`Job::new`](super::Job::new) and
+/// [`IoThread::spawn`](super::IoThread::spawn) propagate it automatically.
 ///
 /// ```
 /// use sluice_bridge::{io_thread, Context};
@@ -44,13 +44,13 @@ thread_local! {
 #[derive(Clone)]
 pub struct Context {
     span: Span,
-    /// The subscriber that knows the span. `None` if there is none.
+    /// The subscriber that owns the span, if any.
     dispatch: Option<Dispatch>,
     values: Option<Values>,
 }
 
 impl Context {
-    /// The context of the code that is running now.
+    /// Captures the current context.
     pub fn current() -> Context {
         let dispatch = dispatcher::get_default(Dispatch::clone);
         Context {
@@ -62,7 +62,7 @@ impl Context {
         }
     }
 
-    /// The same context with one more value; it replaces one of the same type.
+    /// Adds a value, replacing any existing value of the same type.
     #[must_use]
     pub fn with<V: Send + Sync + 'static>(mut self, value: V) -> Context {
         let values = self.values.get_or_insert_default();
@@ -70,7 +70,7 @@ impl Context {
         self
     }
 
-    /// The value of this type, if one was registered.
+    /// Returns the registered value of type `V`, if any.
     pub fn value<V: Send + Sync + 'static>(&self) -> Option<Arc<V>> {
         let value = self.values.as_ref()?.get(&TypeId::of::<V>())?;
         Arc::clone(value).downcast().ok()
@@ -85,7 +85,7 @@ impl Context {
         })
     }
 
-    /// Polls and drops a future in this context.
+    /// Wraps a future so that it is polled and dropped in this context.
     pub fn wrap<F: Future>(self, future: F) -> InContext<F> {
         InContext {
             context: self,
@@ -106,7 +106,7 @@ impl fmt::Debug for Context {
     }
 }
 
-/// A future in a context: see [`Context::wrap`].
+/// A future that runs in a [`Context`]. See [`Context::wrap`].
 ///
 /// ```
 /// use sluice_bridge::Context;
@@ -115,10 +115,10 @@ impl fmt::Debug for Context {
 /// let inside = context.wrap(async { Context::current().value::<u64>() });
 /// assert_eq!(futures::executor::block_on(inside).as_deref(), Some(&7));
 /// ```
-#[must_use = "a future does nothing until it is awaited"]
+#[must_use = "futures do nothing unless awaited"]
 pub struct InContext<F> {
     context: Context,
-    /// `None` only after the future has ended.
+    /// `None` only after the future has completed.
     future: Option<Pin<Box<F>>>,
 }
 

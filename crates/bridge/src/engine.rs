@@ -1,7 +1,7 @@
-//! The inside of an I/O thread: its runtime, its limits and its end.
+//! I/O thread internals: the runtime, capacity limits and shutdown.
 //!
-//! It counts its jobs, so that a drain knows when none is left. It drops a future when the call is cancelled, and never
-//! waits for anything on its own thread.
+//! Jobs are counted so that a drain can detect when none remain. A future is dropped when its call
+//! is cancelled. The engine never blocks its own thread.
 
 use std::{
     cell::RefCell,
@@ -30,25 +30,25 @@ use super::{
     shared::{Runner, lock, wait_on},
 };
 
-/// How many jobs and futures an I/O thread may have at once; more are refused.
+/// Maximum number of concurrent jobs and futures on an I/O thread. Further ones are rejected.
 pub const IO_JOBS: usize = 16_384;
 
-/// How many deadlines an I/O thread watches at once for futures on other executors.
+/// Maximum number of concurrent timers that an I/O thread runs for futures on other executors.
 pub const IO_TIMERS: usize = 16_384;
 
 thread_local! {
     static HERE: RefCell<Option<Arc<Engine>>> = const { RefCell::new(None) };
 }
 
-/// What the thread, its tasks and its handles share.
+/// State shared by the thread, its tasks and its handles.
 pub(super) struct Engine {
     name: String,
     pub(super) thread: ThreadId,
     handle: Handle,
     gate: Mutex<Gate>,
-    /// Notified when no job is left.
+    /// Notified when no jobs remain.
     idle: Condvar,
-    /// Ends the thread.
+    /// Notified to stop the thread.
     ended: Notify,
     pub(super) closing: Cancel,
 }
@@ -61,14 +61,15 @@ struct Gate {
     timers: usize,
 }
 
-/// One job or one timer that counts towards the limit. Dropping it makes room for another.
+/// A permit for one job or timer, released on drop.
 struct Place {
     engine: Arc<Engine>,
     timer: bool,
 }
 
 impl Engine {
-    /// Starts the thread. The runtime is made on that thread, because it must not be dropped on another one.
+    /// Starts the thread. The runtime is built on that thread because it must not be dropped on
+    /// another.
     pub(super) fn start(name: &str) -> io::Result<Arc<Engine>> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let named = name.to_owned();
@@ -92,7 +93,7 @@ impl Engine {
             }
             runtime.block_on(engine.ended.notified());
             lock(&engine.gate).ended = true;
-            // Drops the tasks that are left, and does not wait for blocking tasks.
+            // Drop the remaining tasks without waiting for blocking ones.
             runtime.shutdown_background();
         };
         start_thread(name, body)?;
@@ -113,7 +114,7 @@ impl Engine {
         Ok(Place { engine, timer })
     }
 
-    /// Runs a future on the thread, unless the thread has as many jobs as it may.
+    /// Spawns a future on the thread, unless the thread is closed or at capacity.
     pub(super) fn spawn(
         self: &Arc<Self>,
         work: impl Future<Output = ()> + Send + 'static,
@@ -153,7 +154,7 @@ impl Engine {
         ))
     }
 
-    /// Closes and waits: see [`IoThread::drain`](super::IoThread::drain).
+    /// Closes the engine and waits for its jobs. See [`IoThread::drain`](super::IoThread::drain).
     pub(super) fn drain(&self, within: Duration) -> usize {
         self.close();
         let until = Instant::now().checked_add(within);
@@ -196,19 +197,19 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// The engine whose thread this is, if any.
+/// Returns the current thread's engine, if it is an I/O thread.
 pub(super) fn here() -> Option<Arc<Engine>> {
     HERE.try_with(|here| here.borrow().clone())
         .unwrap_or_default()
 }
 
-/// Whether this is an I/O thread, which must not wait.
+/// Returns whether the current thread is an I/O thread, which must never block.
 pub(super) fn is_here() -> bool {
     HERE.try_with(|here| here.borrow().is_some())
         .unwrap_or(false)
 }
 
-/// Polls a future to its end, or drops it when its call is cancelled or out of time.
+/// Polls a future to completion, or drops it when its call is cancelled or times out.
 pub(super) async fn drive<T, F>(runner: Runner<T>, mut work: InContext<F>)
 where
     F: Future<Output = T>,
@@ -228,7 +229,7 @@ where
             runner.finish(outcome.map_err(|payload| CallError::from_panic(&*payload)));
         }
         Either::Right((error, work)) => {
-            // The future's destructors run before the end is reported.
+            // Run the future's destructors before reporting the result.
             drop(work);
             runner.finish(Err(error));
         }

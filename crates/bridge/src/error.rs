@@ -1,11 +1,11 @@
-//! How a call can end without a result, and what the caller can do then.
+//! Error types.
 
 use std::any::Any;
 
-/// The most characters of a panic's message that are kept.
+/// Maximum number of characters retained from a panic message.
 const PANIC_CHARACTERS: usize = 1_000;
 
-/// Why a call has no result.
+/// An error returned by a call that produced no value.
 ///
 /// ```
 /// use sluice_bridge::{io_thread, CallError};
@@ -15,23 +15,21 @@ const PANIC_CHARACTERS: usize = 1_000;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The call's [`Cancel`](super::Cancel), or a parent of it, was cancelled.
-    #[error("the call was cancelled: make it again if its result is still wanted")]
+    /// The call's [`Cancel`](super::Cancel), or one of its ancestors, was cancelled.
+    #[error("the call was cancelled; retry it if you still need the result")]
     Cancelled,
-    /// The deadline of the call passed.
-    #[error(
-        "the call did not end before its deadline: allow it more time, or find what it waits for"
-    )]
+    /// The call's deadline passed.
+    #[error("the call timed out; extend its deadline, or check what it is waiting for")]
     TimedOut,
-    /// The code that was called panicked; the message is cut off after 1,000 characters.
-    #[error("the code that was called panicked, which is a fault in it: {0}")]
+    /// The called code panicked. The message is truncated to 1,000 characters.
+    #[error("the called code panicked, which indicates a bug in that code: {0}")]
     Panicked(String),
-    /// The portal takes no work, or this thread may not wait for it.
+    /// The portal rejected the work, or this thread cannot wait for it.
     #[error(transparent)]
     Closed(#[from] Closed),
 }
 
-/// Why a [`Portal`](super::Portal) takes no work, or cannot be waited for.
+/// The reason why a [`Portal`](super::Portal) rejected work or cannot be waited on.
 ///
 /// ```
 /// use sluice_bridge::{Closed, Job, Portal, WorkerThread};
@@ -45,44 +43,44 @@ pub enum CallError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Closed {
-    /// The portal was closed, or ended before the work was done.
+    /// The portal was closed, or shut down before the work completed.
     #[error(
-        "{portal} was closed before the work was done: submit it before closing, or start another"
+        "{portal} was closed before the work completed; submit work before closing it, or start a new one"
     )]
     Ended {
-        /// The name of its thread.
+        /// The portal's thread name.
         portal: String,
     },
-    /// The portal already has as many jobs as it may hold.
+    /// The portal is at capacity.
     #[error(
-        "{portal} holds {bound} jobs already, as many as it may: wait for some before submitting more"
+        "{portal} is at its limit of {bound} jobs; wait for some to finish before submitting more"
     )]
     Full {
-        /// The name of its thread.
+        /// The portal's thread name.
         portal: String,
-        /// How many it may hold.
+        /// The maximum number of jobs.
         bound: usize,
     },
-    /// The thread that would wait is the one that the work needs.
+    /// Waiting would deadlock, because the work needs the waiting thread.
     #[error(
-        "thread {thread} would wait for itself forever: await the call there, or wait for it on another thread"
+        "thread {thread} would deadlock waiting for itself; await the call instead, or wait for it on another thread"
     )]
     OwnThread {
-        /// The name of the thread.
+        /// The thread's name.
         thread: String,
     },
-    /// The operating system gave no thread or no event queue.
-    #[error("{portal} could not be started: {reason}; check the limits of threads and open files")]
+    /// The operating system failed to create a thread or an event queue.
+    #[error("failed to start {portal}: {reason}; check the limits on threads and open files")]
     NotStarted {
-        /// The name of its thread.
+        /// The portal's thread name.
         portal: String,
-        /// What the operating system said.
+        /// The operating system's error message.
         reason: String,
     },
 }
 
 impl Closed {
-    /// Returns an error if a portal is closed, or already holds as much as it may.
+    /// Returns an error if the portal is closed or at capacity.
     pub(super) fn check(
         portal: &str,
         closed: bool,
@@ -103,13 +101,13 @@ impl Closed {
     pub(super) fn own_thread() -> Closed {
         let thread = std::thread::current();
         Closed::OwnThread {
-            thread: thread.name().unwrap_or("without a name").to_owned(),
+            thread: thread.name().unwrap_or("<unnamed>").to_owned(),
         }
     }
 }
 
 impl CallError {
-    /// Keeps the message of a panic, if it has one.
+    /// Converts a panic payload, retaining its message if it is a string.
     pub(super) fn from_panic(payload: &(dyn Any + Send)) -> CallError {
         let text = match (
             payload.downcast_ref::<&str>(),
@@ -117,7 +115,7 @@ impl CallError {
         ) {
             (Some(text), _) => text,
             (_, Some(text)) => text.as_str(),
-            _ => "with something that is not text",
+            _ => "non-string panic payload",
         };
         CallError::Panicked(text.chars().take(PANIC_CHARACTERS).collect())
     }

@@ -1,8 +1,8 @@
-//! The thread that does all I/O: a tokio runtime of one thread.
+//! A dedicated I/O thread running a single-threaded tokio runtime.
 //!
-//! Blocking code hands its futures over to this thread, which itself never waits for a call. After it is closed, its
-//! work still runs to the end; a drain limits how long. Work that is left when the thread ends is dropped, and its
-//! calls end with an error.
+//! Blocking code submits its futures to this thread, which itself never blocks on a call. After it
+//! is closed, accepted work still runs to completion, subject to the timeout of a drain. Any work
+//! remaining when the thread exits is dropped, and its calls fail.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -20,13 +20,13 @@ use super::{
     shared::{Runner, lock},
 };
 
-/// The name of the thread of [`io_thread`].
+/// The name of the thread returned by [`io_thread`].
 const NAME: &str = "sluice-io";
 
-/// The I/O thread of the process. After it was closed, [`io_thread`] replaces it.
+/// The process-wide I/O thread. [`io_thread`] replaces it if it has been closed.
 static PROCESS: Mutex<Option<IoThread>> = Mutex::new(None);
 
-/// Makes a timer that works on any executor.
+/// Creates a timer that works on any executor.
 pub(super) fn timer(deadline: Instant) -> Timer {
     let timer = match here() {
         Some(engine) => engine.timer(deadline),
@@ -37,11 +37,11 @@ pub(super) fn timer(deadline: Instant) -> Timer {
     timer.unwrap_or_else(|closed| Box::pin(std::future::ready(Err(closed.into()))))
 }
 
-/// The I/O thread of this process, `sluice-io`, started when it is first asked for.
+/// Returns the process-wide I/O thread, `sluice-io`, starting it on first use.
 ///
-/// If it was closed, this starts a new one. If the operating system gives no thread, all calls on the result end with
-/// [`Closed::NotStarted`], and the next `io_thread` tries again. The process does not wait for this thread when it
-/// ends: see [`IoThread::drain`].
+/// If the thread was closed, this starts a new one. If it cannot be started, all calls on the
+/// returned handle fail with [`Closed::NotStarted`], and the next `io_thread` call tries again. The
+/// process does not wait for this thread on exit; see [`IoThread::drain`].
 pub fn io_thread() -> IoThread {
     let mut process = lock(&PROCESS);
     if let Some(running) = process.as_ref().filter(|running| running.is_open()) {
@@ -49,17 +49,18 @@ pub fn io_thread() -> IoThread {
     }
     let next = IoThread::or_refusing(NAME);
     let former = process.replace(next.clone());
-    // Dropping it may wake other threads, which may call this function again.
+    // Unlock first: dropping the old handle may wake threads that call this function.
     drop(process);
     drop(former);
     next
 }
 
-/// An OS thread with a tokio runtime of its own, for futures and short jobs.
+/// An OS thread with a dedicated tokio runtime, for futures and short jobs.
 ///
-/// Clones are handles to the same thread. When the last one is dropped, the thread is closed. A job must not block,
-/// because nothing else runs meanwhile. Tasks that a future spawns with tokio itself are neither limited nor waited for
-/// by [`drain`](IoThread::drain); those from [`spawn`](IoThread::spawn) are.
+/// Clones are handles to the same thread, which is closed when the last one is dropped. Jobs must
+/// not block, because that stalls all other work. Tasks started with [`spawn`](IoThread::spawn)
+/// count towards the job limit and are awaited by [`drain`](IoThread::drain); tasks spawned
+/// directly with tokio are not.
 ///
 /// ```
 /// use sluice_bridge::{call, IoThread};
@@ -88,10 +89,11 @@ impl Drop for Owner {
 }
 
 impl IoThread {
-    /// Starts a thread with this name. Outside of tests, use [`io_thread`].
+    /// Starts a thread with the given name. Outside of tests, prefer [`io_thread`].
     ///
     /// # Errors
-    /// The error of the operating system, if it gives no thread or no event queue.
+    ///
+    /// Returns the OS error if the thread or its event queue cannot be created.
     pub fn start(name: &str) -> std::io::Result<IoThread> {
         Engine::start(name).map(|engine| IoThread::of(name, Ok(engine)))
     }
@@ -115,14 +117,16 @@ impl IoThread {
         self.owner.engine.as_ref().map_err(Closed::clone)
     }
 
-    /// Runs a future on the thread, and blocks until it has ended. It is part of the current call, if there is one. This
-    /// works within a tokio runtime too, and blocks that runtime.
+    /// Runs a future on the thread and blocks until it completes.
     ///
-    /// Cleanup that must run although that call was cancelled should use [`run_with`](IoThread::run_with) with a
-    /// [`Cancel`] of its own.
+    /// The future inherits the current call's [`Cancel`], if any. For cleanup that must run even
+    /// after that call is cancelled, use [`run_with`](IoThread::run_with) with a separate
+    /// [`Cancel`]. This also works inside a tokio runtime, but blocks that runtime.
     ///
     /// # Errors
-    /// [`CallError`]. On an I/O thread it is [`Closed::OwnThread`], and the future does not start.
+    ///
+    /// Returns a [`CallError`] if the future produces no value. On an I/O thread, fails with
+    /// [`Closed::OwnThread`] without starting the future.
     pub fn run<F>(&self, future: F) -> Result<F::Output, CallError>
     where
         F: Future + Send + 'static,
@@ -131,10 +135,11 @@ impl IoThread {
         self.run_with(&Cancel::current(), future)
     }
 
-    /// Like [`run`](IoThread::run), but for no longer than this.
+    /// Like [`run`](IoThread::run), but times out after `duration`.
     ///
     /// # Errors
-    /// As of [`run`](IoThread::run).
+    ///
+    /// See [`run`](IoThread::run).
     pub fn run_within<F>(&self, duration: Duration, future: F) -> Result<F::Output, CallError>
     where
         F: Future + Send + 'static,
@@ -143,10 +148,11 @@ impl IoThread {
         self.run_with(&Cancel::current().child_within(duration), future)
     }
 
-    /// Like [`run`](IoThread::run), but until `cancel` is cancelled.
+    /// Like [`run`](IoThread::run), but stops when `cancel` is cancelled.
     ///
     /// # Errors
-    /// As of [`run`](IoThread::run).
+    ///
+    /// See [`run`](IoThread::run).
     pub fn run_with<F>(&self, cancel: &Cancel, future: F) -> Result<F::Output, CallError>
     where
         F: Future + Send + 'static,
@@ -158,10 +164,10 @@ impl IoThread {
         call_with(self, cancel, future).result()
     }
 
-    /// Hands over a future without waiting for its end; a panic is logged.
+    /// Spawns a future without waiting for it. A panic is logged.
     ///
-    /// The future inherits no [`Cancel`]. A drain waits for it, so a future that runs without an end should stop when
-    /// [`closing`](IoThread::closing) is cancelled.
+    /// The future inherits no [`Cancel`]. A drain waits for it, so a long-running future should
+    /// stop when [`closing`](IoThread::closing) is cancelled.
     ///
     /// ```
     /// use sluice_bridge::io_thread;
@@ -173,7 +179,8 @@ impl IoThread {
     /// ```
     ///
     /// # Errors
-    /// [`Closed`]; the future is dropped.
+    ///
+    /// Returns [`Closed`], and drops the future, if the thread rejects it.
     pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) -> Result<(), Closed> {
         self.engine()?.spawn(Context::current().wrap(async move {
             if let Err(payload) = AssertUnwindSafe(future).catch_unwind().await {
@@ -192,7 +199,8 @@ impl IoThread {
         self.engine()?.spawn(drive(runner, work))
     }
 
-    /// Returns a [`Cancel`] that is cancelled when the thread is closed, for services that would run without an end.
+    /// Returns a [`Cancel`] that is cancelled when the thread is closed, for stopping long-running
+    /// services.
     ///
     /// ```
     /// use sluice_bridge::IoThread;
@@ -211,22 +219,23 @@ impl IoThread {
         }
     }
 
-    /// Whether the thread takes work.
+    /// Returns whether the thread is accepting work.
     pub fn is_open(&self) -> bool {
         self.engine().is_ok_and(|engine| engine.is_open())
     }
 
-    /// Refuses new work from now on. Work that was taken before runs to its end.
+    /// Stops accepting new work. Work that was already accepted runs to completion.
     pub fn close(&self) {
         if let Ok(engine) = self.engine() {
             engine.close();
         }
     }
 
-    /// Closes the thread and waits, at most for this long, until all its work has ended. Returns how many jobs have
-    /// not.
+    /// Closes the thread and waits up to `within` for all work to complete. Returns the number of
+    /// unfinished jobs.
     ///
-    /// These jobs are dropped, and their calls end with [`Closed::Ended`]. For the end of `main`:
+    /// Unfinished jobs are dropped, and their calls fail with [`Closed::Ended`]. Call this at the
+    /// end of `main`:
     ///
     /// ```standalone_crate
     /// use sluice_bridge::io_thread;
@@ -235,12 +244,12 @@ impl IoThread {
     /// io_thread().spawn(async { tokio::task::yield_now().await })?;
     /// assert_eq!(io_thread().drain(Duration::from_secs(10)), 0);
     ///
-    /// // What comes later nevertheless has a thread again:
+    /// // Later calls start a new thread:
     /// assert_eq!(io_thread().run(async { 1 }), Ok(1));
     /// # Ok::<(), sluice_bridge::Closed>(())
     /// ```
     ///
-    /// On an I/O thread this only closes the thread: it waits for nothing and drops nothing.
+    /// When called on an I/O thread, this only closes the thread, without waiting or dropping jobs.
     pub fn drain(&self, within: Duration) -> usize {
         self.engine().map_or(0, |engine| engine.drain(within))
     }

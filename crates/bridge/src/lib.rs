@@ -2,17 +2,20 @@
 //!
 //! ```text
 //!   any thread ── call ──► Portal ──► IoThread      all I/O, futures and short jobs
-//!       ▲                     └─────► WorkerThread  closures that block, one after another
-//!       └──── Callbacks ◄──── jobs for the thread that waits (Waiter, LocalJobs)
+//!       ▲                     └─────► WorkerThread  blocking closures, run sequentially
+//!       └──── Callbacks ◄──── jobs for the waiting thread (Waiter, LocalJobs)
 //! ```
 //!
-//! For blocking code that needs async I/O, within a tokio runtime or without one. The I/O happens on one thread of its
-//! own, [`io_thread`], and the caller waits on a condition variable. Nothing here ever enters or blocks the runtime of
-//! the caller. A thread that would wait for itself gets an error. Work that cannot end any more ends its call, so no
-//! caller waits in vain. Cancelling is cooperative and never interrupts code by force, see [`Cancel`]. After a `fork`
-//! without `exec`, the child may use nothing of this, because it does not have the threads.
+//! Lets blocking code use async I/O, inside or outside a tokio runtime. The I/O runs on a dedicated
+//! thread, [`io_thread`], while the caller waits on a condition variable; this crate never enters
+//! or runs work on the caller's runtime.
 //!
-//! Tested by `tests/` in this folder, and by the examples.
+//! - Waiting on a thread for work that needs that same thread returns an error instead of
+//!   deadlocking.
+//! - If work can no longer complete, its call fails, so no caller waits forever.
+//! - Cancellation is cooperative and never interrupts running code. See [`Cancel`].
+//! - After a `fork` without `exec`, the child must not use this crate, because the threads do not
+//!   exist there.
 //!
 //! ```
 //! use sluice_bridge::{call, io_thread, WorkerThread};
@@ -21,7 +24,7 @@
 //! let io = io_thread();
 //! assert_eq!(io.run(async { 20 + 1 }), Ok(21));
 //!
-//! // Blocking work on a thread of its own, awaited or waited for:
+//! // Blocking work on a dedicated thread; block on the result or await it:
 //! let worker = WorkerThread::start("reader")?;
 //! let length = call(&worker, || "a file".len());
 //! assert_eq!(length.result(), Ok(6));
@@ -54,7 +57,7 @@ pub use portal::{Job, Portal};
 pub use waiter::{Callbacks, LOCAL_JOBS, LocalJobs, Waiter, from_async};
 pub use worker::{WORKER_JOBS, WorkerThread};
 
-/// The code in the README compiles.
+/// Checks that the code in the README compiles.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -1,4 +1,4 @@
-//! Jobs, and the places that they can be sent to.
+//! Jobs, and the [`Portal`] trait for the executors that run them.
 
 use std::{
     fmt, io,
@@ -9,9 +9,9 @@ use std::{
 
 use super::{CallError, Cancel, Closed, Context};
 
-/// A closure for another thread, with the [`Context`] of the thread that made it.
+/// A closure to run on another thread, with the [`Context`] of the thread that created it.
 ///
-/// Its result is dropped; [`call`](super::call) makes jobs whose result comes back.
+/// A job returns nothing. Use [`call`](super::call) to get a result.
 ///
 /// ```
 /// use sluice_bridge::Job;
@@ -28,7 +28,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Makes a job from a closure and the current context.
+    /// Creates a job from a closure and the current context.
     pub fn new(body: impl FnOnce() + Send + 'static) -> Job {
         Job {
             body: Box::new(body),
@@ -36,7 +36,7 @@ impl Job {
         }
     }
 
-    /// Runs the job on this thread, in its context. A panic is logged and does not reach the caller.
+    /// Runs the job on this thread, in its context. A panic is caught and logged.
     pub fn run(self) {
         let Job { body, context } = self;
         let body = || {
@@ -55,15 +55,15 @@ impl fmt::Debug for Job {
     }
 }
 
-/// A place that runs jobs: a thread, or a caller that waits.
+/// An executor for jobs: a thread, or a waiting caller.
 ///
-/// A job that was taken is run once, or dropped if the place ends first; never both. Jobs of one sender begin in the
-/// order of their submission. `submit` never blocks.
+/// An accepted job is either run exactly once, or dropped if the portal shuts down first. Jobs from
+/// one sender start in submission order. `submit` never blocks.
 ///
 /// ```
 /// use sluice_bridge::{call, Closed, Job, Portal};
 ///
-/// /// Runs everything at once, where it stands.
+/// /// Runs each job immediately on the calling thread.
 /// struct Here;
 ///
 /// impl Portal for Here {
@@ -76,31 +76,33 @@ impl fmt::Debug for Job {
 /// assert_eq!(call(&Here, || 7).result(), Ok(7));
 /// ```
 pub trait Portal {
-    /// Hands over a job.
+    /// Submits a job.
     ///
     /// # Errors
-    /// [`Closed`] if the place takes no work. The job is then dropped, not run.
+    ///
+    /// Returns [`Closed`] if the portal rejects the job, which is then dropped without running.
     fn submit(&self, job: Job) -> Result<(), Closed>;
 
-    /// The thread that runs all jobs of this portal, if there is one. Waiting for the portal on that thread is an
-    /// error.
+    /// Returns the thread that runs all of this portal's jobs, if there is one. Waiting for the
+    /// portal on that thread is an error.
     fn thread(&self) -> Option<ThreadId> {
         None
     }
 
-    /// The name of the portal in errors.
+    /// Returns the portal's name, for error messages.
     fn name(&self) -> &str {
         "the portal"
     }
 }
 
-/// Starts a thread. A name that no thread can have is an error here; the standard library would panic.
+/// Spawns a named thread. Returns an error for an invalid name, where the standard library would
+/// panic.
 pub(super) fn start_thread(
     name: &str,
     body: impl FnOnce() + Send + 'static,
 ) -> io::Result<ThreadId> {
     if name.contains('\0') {
-        let reason = format!("{name:?} is no name for a thread: leave the NUL out");
+        let reason = format!("invalid thread name {name:?}: remove the NUL character");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
     }
     let thread = thread::Builder::new().name(name.to_owned()).spawn(body)?;

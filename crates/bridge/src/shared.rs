@@ -1,7 +1,7 @@
-//! The state that the two ends of a call share, and how a thread waits for the result.
+//! The oneshot channel between the two halves of a call, and the blocking wait for its result.
 //!
-//! The lock is only held for moments, and never while code of others runs: wakers are woken and values are dropped
-//! after it is released.
+//! The lock is held only briefly and never while user code runs: wakers are woken and values
+//! dropped after it is released.
 
 use std::{
     cell::RefCell,
@@ -14,12 +14,13 @@ use std::{
 
 use super::{CallError, Cancel, Closed, engine, waiter::Inbox};
 
-/// Locks a mutex, also after a panic. No code of others runs under our locks, so the value is always complete.
+/// Locks a mutex, ignoring poisoning. User code never runs under these locks, so the value is
+/// always consistent.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits on a condition variable until it is notified, or until this moment.
+/// Waits on a condition variable until it is notified or `until` passes.
 pub(super) fn wait_on<'a, T>(
     condition: &Condvar,
     guard: MutexGuard<'a, T>,
@@ -35,7 +36,8 @@ pub(super) fn wait_on<'a, T>(
     waited.unwrap_or_else(PoisonError::into_inner).0
 }
 
-/// Runs a closure with this value in a thread-local, and restores the former value afterwards, also after a panic.
+/// Runs `body` with a thread-local set to `value`, and restores the previous value afterwards, even
+/// on panic.
 pub(super) fn with_local<T, R>(
     place: &'static LocalKey<RefCell<Option<T>>>,
     value: Option<T>,
@@ -45,17 +47,19 @@ pub(super) fn with_local<T, R>(
     impl<T: 'static> Drop for Before<T> {
         fn drop(&mut self) {
             let before = self.1.take();
-            // The value is dropped outside of the borrow, because its destructor may read the same thread-local.
+            // Drop the value outside the borrow, because its destructor may read the same
+            // thread-local.
             let _during = self.0.try_with(|place| place.replace(before));
         }
     }
-    // A thread that is ending has no thread-locals any more, so the value is not set.
+    // On an exiting thread the thread-local may already be destroyed, in which case the value is
+    // not set.
     let before = place.try_with(|place| place.replace(value));
     let _before = Before(place, before.unwrap_or_default());
     body()
 }
 
-/// A waker that wakes a blocked thread.
+/// A waker that unparks a blocked thread.
 #[derive(Default)]
 struct Signal {
     raised: Mutex<bool>,
@@ -63,7 +67,8 @@ struct Signal {
 }
 
 impl Signal {
-    /// Blocks until the next wake, or until this moment. A wake since the last call counts too.
+    /// Blocks until woken or until `until` passes. Returns immediately if woken since the last
+    /// call.
     fn wait(&self, until: Option<Instant>) {
         let mut raised = lock(&self.raised);
         while !*raised && until.is_none_or(|until| Instant::now() < until) {
@@ -81,10 +86,10 @@ impl Wake for Signal {
 }
 
 enum Phase<T> {
-    /// Queued or running, with the waker to wake at the end.
+    /// Queued or running, with the waker to wake on completion.
     Open(Option<Waker>),
     Done(Result<T, CallError>),
-    /// The outcome was taken, or is not wanted any more.
+    /// The outcome was taken or abandoned.
     Taken,
 }
 
@@ -92,27 +97,27 @@ enum Phase<T> {
 pub(super) struct Shared<T> {
     phase: Mutex<Phase<T>>,
     pub(super) cancel: Cancel,
-    /// The thread without which the call cannot end.
+    /// The thread that must run for the call to complete.
     thread: Option<ThreadId>,
-    /// Whether the runner watches the deadline, so that no other timer is needed.
+    /// Whether the runner enforces the deadline, making a separate timer unnecessary.
     pub(super) timed: bool,
 }
 
-/// The end of a call that runs the work.
+/// The sending half of a call, which runs the work.
 pub(super) struct Runner<T> {
     shared: Arc<Shared<T>>,
-    /// Name of the portal, for the error if the work never runs.
+    /// The portal's name, for the error if the work never runs.
     portal: String,
     finished: bool,
 }
 
-/// The end of a call that waits for the outcome. If it is dropped before there is one, the call is cancelled.
+/// The receiving half of a call. Dropping it before the call completes cancels the call.
 pub(super) struct Claim<T> {
     pub(super) shared: Arc<Shared<T>>,
     pub(super) cancel_on_drop: bool,
 }
 
-/// Makes both ends of a call.
+/// Creates both halves of a call.
 pub(super) fn pair<T>(
     cancel: Cancel,
     portal: &str,
@@ -138,7 +143,7 @@ pub(super) fn pair<T>(
 }
 
 impl<T> Shared<T> {
-    /// Returns the outcome, once. Until there is one, keeps the waker and wakes it then.
+    /// Takes the outcome if it is ready. Otherwise registers `waker` to be woken on completion.
     pub(super) fn take(&self, waker: &Waker) -> Option<Result<T, CallError>> {
         let mut phase = lock(&self.phase);
         let former = std::mem::replace(&mut *phase, Phase::Taken);
@@ -153,13 +158,13 @@ impl<T> Shared<T> {
         }
     }
 
-    /// Returns the outcome if there is one by now. Otherwise asks the work to stop, and returns this error.
+    /// Returns the outcome if it is ready. Otherwise cancels the work and returns `error`.
     pub(super) fn abandon(&self, error: CallError) -> Result<T, CallError> {
         let phase = std::mem::replace(&mut *lock(&self.phase), Phase::Taken);
         if let Phase::Done(outcome) = phase {
             return outcome;
         }
-        // Work whose deadline has passed should see that error, and not a cancel.
+        // Work whose deadline has passed should observe `TimedOut`, not `Cancelled`.
         if self.cancel.check().is_ok() {
             self.cancel.cancel();
         }
@@ -177,7 +182,8 @@ impl<T> Shared<T> {
         )
     }
 
-    /// Sets the reason why the work was not taken. It replaces the error from dropping the work.
+    /// Records why the portal rejected the work, replacing the error set when the runner was
+    /// dropped.
     pub(super) fn refuse(&self, closed: Closed) {
         *lock(&self.phase) = Phase::Done(Err(closed.into()));
     }
@@ -186,7 +192,7 @@ impl<T> Shared<T> {
         let mut phase = lock(&self.phase);
         let waker = match &mut *phase {
             Phase::Open(waker) => waker.take(),
-            // The outcome is not wanted any more. It is dropped at the end of this function, after the lock.
+            // The outcome is no longer wanted. It is dropped on return, after the lock is released.
             Phase::Done(_) | Phase::Taken => {
                 drop(phase);
                 return;
@@ -219,8 +225,8 @@ impl<T> Runner<T> {
         self.finish(outcome.map_err(|payload| CallError::from_panic(&*payload)));
     }
 
-    /// Hands over the outcome. If the call was cancelled or timed out, the value is dropped here, on the thread that
-    /// made it.
+    /// Delivers the outcome. If the call was cancelled or timed out, the value is dropped here, on
+    /// the thread that produced it.
     pub(super) fn finish(mut self, outcome: Result<T, CallError>) {
         self.finished = true;
         let (outcome, _late) = match (outcome, self.cancel().check()) {
@@ -245,7 +251,7 @@ impl<T> Drop for Runner<T> {
 }
 
 impl<T> Claim<T> {
-    /// Blocks until there is an outcome, and runs the jobs of the inbox meanwhile.
+    /// Blocks until the call completes, running jobs from `inbox` in the meantime.
     pub(super) fn wait(
         &self,
         limit: Option<&Cancel>,
@@ -265,7 +271,7 @@ impl<T> Claim<T> {
                 .and_then(|()| limit.map_or(Ok(()), Cancel::check))
         };
         loop {
-            // Jobs that were submitted before the call ended run before its outcome is returned.
+            // Jobs submitted before the call completed must run before its outcome is returned.
             let serves = !shared.is_open() || over().is_ok();
             if let Some(job) = inbox
                 .filter(|_| serves)
@@ -296,7 +302,7 @@ impl<T> Claim<T> {
 impl<T> Drop for Claim<T> {
     fn drop(&mut self) {
         if self.cancel_on_drop && self.shared.is_open() {
-            // If there is a value by now, it is dropped.
+            // Discard any value that arrived in the meantime.
             drop(self.shared.abandon(CallError::Cancelled));
         }
     }

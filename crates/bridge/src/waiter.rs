@@ -1,7 +1,7 @@
-//! Runs jobs on a thread that waits for a call, so that the called code can call back.
+//! Runs callbacks on a thread that is waiting for a call.
 //!
-//! Jobs run between the polls of the wait, in the order of their submission. Jobs that come after the end of the wait
-//! are refused. A job that will not run any more is dropped, so that its call ends.
+//! Jobs run between polls of the call, in submission order. Jobs submitted after the wait ends are
+//! rejected. A job that will never run is dropped, which fails its call.
 
 use std::{
     collections::VecDeque,
@@ -17,13 +17,13 @@ use std::{
 
 use super::{Call, CallError, Cancel, Closed, Job, Portal, shared::lock};
 
-/// How many jobs may be in the queue of a waiting thread; more are refused.
+/// Maximum number of jobs queued for a waiting thread. Further ones are rejected.
 pub const LOCAL_JOBS: usize = 1_024;
 
-/// How many jobs run in one poll, before the executor has its turn.
+/// Maximum number of jobs to run in one poll before yielding to the executor.
 const JOBS_PER_POLL: usize = 32;
 
-/// The jobs sent to one thread.
+/// One thread's queue of callback jobs.
 pub(super) struct Inbox {
     state: Mutex<State>,
     thread: ThreadId,
@@ -47,7 +47,7 @@ impl Inbox {
         }
     }
 
-    /// Returns the next job. If there is none, keeps the waker and wakes it when a job comes.
+    /// Returns the next job. If there is none, registers `waker` to be woken when one arrives.
     pub(super) fn next(&self, waker: &Waker) -> Option<Job> {
         let mut state = lock(&self.state);
         let job = state.jobs.pop_front();
@@ -60,7 +60,8 @@ impl Inbox {
         job
     }
 
-    /// Closes the inbox. Its remaining jobs run now if the call has run to its end, and are dropped otherwise.
+    /// Closes the inbox. Remaining jobs run now if the work returned or panicked, and are dropped
+    /// otherwise.
     pub(super) fn end_with<T>(&self, outcome: &Result<T, CallError>) {
         let jobs = self.close();
         if matches!(outcome, Ok(_) | Err(CallError::Panicked(_))) {
@@ -75,9 +76,9 @@ impl Inbox {
     }
 }
 
-/// The jobs for this thread while it awaits a call: see [`from_async`].
+/// A queue of jobs to run on this thread while it awaits a call. See [`from_async`].
 ///
-/// It is not `Send`: its jobs run on the thread that made it.
+/// This type is not `Send`, because its jobs run on the thread that created it.
 ///
 /// ```compile_fail
 /// let jobs = sluice_bridge::LocalJobs::new();
@@ -89,7 +90,7 @@ pub struct LocalJobs {
 }
 
 impl LocalJobs {
-    /// Makes an empty list of jobs for this thread.
+    /// Creates an empty job queue for this thread.
     pub fn new() -> LocalJobs {
         LocalJobs {
             inbox: Arc::new(Inbox::here()),
@@ -97,7 +98,7 @@ impl LocalJobs {
         }
     }
 
-    /// The portal to this thread, for code that calls back.
+    /// Returns a portal that submits callbacks to this thread.
     pub fn portal(&self) -> Callbacks {
         Callbacks {
             inbox: Arc::clone(&self.inbox),
@@ -123,9 +124,9 @@ impl Drop for LocalJobs {
     }
 }
 
-/// The portal to a thread that waits for a call, or to a task that awaits one.
+/// A portal to a thread or task that is waiting for a call.
 ///
-/// It takes jobs until the wait ends, and refuses them afterwards.
+/// It accepts jobs until the wait ends, and rejects them afterwards.
 ///
 /// ```
 /// use sluice_bridge::{call, io_thread, Waiter};
@@ -173,9 +174,9 @@ impl fmt::Debug for Callbacks {
     }
 }
 
-/// Blocks until a call has ended. Meanwhile it runs on this thread what is submitted to [`portal`](Waiter::portal).
+/// Blocks on a call while running the jobs submitted to [`portal`](Waiter::portal) on this thread.
 ///
-/// Like [`LocalJobs`], it is not `Send`. It can be used for one wait only.
+/// A waiter is single-use and, like [`LocalJobs`], not `Send`.
 ///
 /// ```
 /// use sluice_bridge::{call, Job, Portal, Waiter, WorkerThread};
@@ -188,7 +189,7 @@ impl fmt::Debug for Callbacks {
 /// let scan = call(&worker, move || {
 ///     for file in ["a", "b"] {
 ///         let sender = sender.clone();
-///         // Runs on the thread that waits:
+///         // Runs on the waiting thread:
 ///         screen.submit(Job::new(move || drop(sender.send(file))))?;
 ///     }
 ///     Ok::<(), sluice_bridge::Closed>(())
@@ -204,17 +205,17 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Makes a waiter for this thread.
+    /// Creates a waiter for this thread.
     pub fn new() -> Waiter {
         Waiter::with(Cancel::current())
     }
 
-    /// Makes a waiter that waits no longer than this, and then cancels the call.
+    /// Creates a waiter that cancels the call after `duration`.
     pub fn within(duration: Duration) -> Waiter {
         Waiter::with(Cancel::current().child_within(duration))
     }
 
-    /// Makes a waiter that waits until `limit` is cancelled, and then cancels the call.
+    /// Creates a waiter that cancels the call when `limit` is cancelled.
     pub fn with(limit: Cancel) -> Waiter {
         Waiter {
             jobs: LocalJobs::new(),
@@ -222,19 +223,20 @@ impl Waiter {
         }
     }
 
-    /// The portal to this thread, for code that calls back.
+    /// Returns a portal that submits callbacks to this thread.
     pub fn portal(&self) -> Callbacks {
         self.jobs.portal()
     }
 
-    /// Blocks until the call has ended, running callbacks in the order of their submission.
+    /// Blocks until the call completes, running callbacks in submission order.
     ///
-    /// Callbacks that came before the end run before this returns. If the call was cancelled or timed out, callbacks
-    /// that have not begun are dropped, and their calls end with [`Closed::Ended`]. The deadline is checked between
-    /// callbacks.
+    /// Callbacks submitted before completion run before this returns. If the call is cancelled or
+    /// times out, callbacks that have not started are dropped, and their calls fail with
+    /// [`Closed::Ended`]. The deadline is checked between callbacks.
     ///
     /// # Errors
-    /// As of [`Call::result`].
+    ///
+    /// See [`Call::result`].
     pub fn wait<T>(self, call: Call<T>) -> Result<T, CallError> {
         call.claim().wait(Some(&self.limit), Some(&self.jobs.inbox))
     }
@@ -246,12 +248,14 @@ impl Default for Waiter {
     }
 }
 
-/// Awaits a call, and runs in this task what is submitted to the portal of `local_jobs` meanwhile.
-/// The async counterpart of [`Waiter`]. Jobs run while this future is polled, so they should be short. When the future
-/// ends, `local_jobs` takes no more jobs.
+/// Awaits a call while running the jobs submitted to the portal of `local_jobs` in this task.
+///
+/// This is the async counterpart of [`Waiter`]. Jobs run while this future is being polled, so they
+/// should be short. Once it completes, `local_jobs` rejects further jobs.
 ///
 /// # Errors
-/// As of [`Call::result`].
+///
+/// See [`Call::result`].
 ///
 /// ```
 /// use sluice_bridge::{call, from_async, LocalJobs, WorkerThread};

@@ -1,6 +1,6 @@
-//! A thread for closures that may block, one after another.
+//! A thread that runs blocking closures sequentially.
 //!
-//! It never drops a job that it can still run: after closing, the jobs in the queue run to the end.
+//! Closing the worker does not drop queued jobs; they still run to completion.
 
 use std::{
     collections::VecDeque,
@@ -16,12 +16,13 @@ use super::{
     shared::{lock, wait_on},
 };
 
-/// How many jobs may wait for a worker; more are refused.
+/// Maximum number of jobs queued for a worker. Further ones are rejected.
 pub const WORKER_JOBS: usize = 4_096;
 
-/// An OS thread that runs jobs in the order of their submission.
+/// An OS thread that runs jobs in submission order.
 ///
-/// Dropping it closes it. Jobs in the queue still run, but the drop does not wait for them.
+/// Dropping the handle closes the worker. Queued jobs still run, but the drop does not wait for
+/// them.
 ///
 /// ```
 /// use sluice_bridge::{call, WorkerThread};
@@ -52,7 +53,7 @@ struct State {
 }
 
 impl Queue {
-    /// Returns the next job; `None` after the last job of a closed queue.
+    /// Blocks until the next job is available. Returns `None` once the queue is closed and empty.
     fn next(&self) -> Option<Job> {
         let mut state = lock(&self.state);
         state.running = false;
@@ -71,10 +72,11 @@ impl Queue {
 }
 
 impl WorkerThread {
-    /// Starts a thread with this name.
+    /// Starts a thread with the given name.
     ///
     /// # Errors
-    /// The error of the operating system, if it gives no thread.
+    ///
+    /// Returns the OS error if the thread cannot be created.
     pub fn start(name: &str) -> io::Result<WorkerThread> {
         let queue = Arc::new(Queue::default());
         let jobs = Arc::clone(&queue);
@@ -90,16 +92,17 @@ impl WorkerThread {
         })
     }
 
-    /// Refuses new jobs from now on. Jobs that were taken before still run.
+    /// Stops accepting new jobs. Jobs that were already accepted still run.
     pub fn close(&self) {
         lock(&self.queue.state).closed = true;
         self.queue.changed.notify_all();
     }
 
-    /// Closes the worker and waits, at most for this long, until all jobs have run. Returns how many have not.
+    /// Closes the worker and waits up to `within` for all jobs to complete. Returns the number of
+    /// unfinished jobs.
     ///
-    /// Jobs that have not begun by then are dropped, and their calls end with [`Closed::Ended`]. On the worker's own
-    /// thread this does not wait.
+    /// Jobs that have not started by then are dropped, and their calls fail with [`Closed::Ended`].
+    /// When called on the worker's own thread, this does not wait.
     pub fn drain(&self, within: Duration) -> usize {
         self.close();
         let until = Instant::now().checked_add(within);
@@ -114,7 +117,7 @@ impl WorkerThread {
         }
         let dropped = std::mem::take(&mut state.jobs);
         let left = dropped.len() + usize::from(state.running);
-        // Dropped jobs wake their callers.
+        // Unlock first: dropping a job wakes its caller.
         drop(state);
         drop(dropped);
         left

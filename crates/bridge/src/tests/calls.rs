@@ -1,4 +1,4 @@
-//! Results, panics, nesting, many at once, and where a call may be made.
+//! Tests of results, panics, nesting, concurrency and calling contexts.
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn results_and_panics_come_back_from_every_portal() {
         io.run(async move { panic!("number {number}") }),
         Err::<(), _>(error)
     );
-    // After a panic the threads go on.
+    // The threads survive a panic.
     assert_eq!(call(&worker, || 1).result(), Ok(1));
     assert_eq!(io.run(async { 1 }), Ok(1));
 }
@@ -65,7 +65,7 @@ fn calls_nest_from_both_sides() {
     });
     assert_eq!(depth, Ok(Ok(Ok(Ok(3)))));
 
-    // From blocking code to async code to a callback that makes a call of its own.
+    // From blocking code to async code to a callback that makes another call.
     let waiter = Waiter::new();
     let (here, inner_io) = (waiter.portal(), io.clone());
     let outer = call(&io, async move {
@@ -149,9 +149,9 @@ fn waiting_on_the_io_thread_is_an_error_and_not_a_deadlock() {
     };
     let (all, began, held) = first.run_within(LONG, waits).unwrap();
     assert_eq!((all, began), ([true; 6], 0));
-    assert!(held > 0, "the one that asks is still there");
+    assert!(held > 0, "the calling job is still running");
 
-    // On the thread of a worker, only waiting for that worker itself is an error.
+    // On a worker thread, only waiting for that same worker is an error.
     let (own, other) = (worker.clone(), second.clone());
     let outcome = call(&*worker, move || {
         (call(&*own, || ()).result(), other.run(async { 1 }))
@@ -180,12 +180,12 @@ fn blocking_calls_work_within_runtimes() {
         several.block_on(async { tokio::spawn(async move { ask() }).await.unwrap() }),
         Ok(())
     );
-    // A call is awaited there with a deadline, although that runtime has no timers.
+    // Deadlines work even though this runtime has no timers.
     let cancel = Cancel::within(SHORT);
     let worker = worker();
     let waits = async { call_with(&worker, &cancel, until_cancelled).await };
     assert_eq!(current.block_on(waits), Err(CallError::TimedOut));
-    // A future of the bridge may outlive the runtime it was made in.
+    // A call can outlive the runtime in which it was created.
     let call = current.block_on(async { call(&io_thread(), async { 1 }) });
     drop(current);
     assert_eq!(call.result(), Ok(1));

@@ -1,19 +1,22 @@
-//! Cancels and deadlines before, during and after a call, and which result the caller gets.
+//! Tests of cancellation and deadlines before, during and after a call.
 
 use super::*;
 
-/// Counts how often it was called.
+/// Returns a counter and a closure that increments it.
 fn counter() -> (Arc<AtomicUsize>, impl FnOnce() -> usize + Send + 'static) {
     let count = Arc::new(AtomicUsize::new(0));
     let ran = count.clone();
     (count, move || ran.fetch_add(1, Ordering::SeqCst))
 }
 
-/// Waits until something is true.
+/// Spins until a condition holds.
 fn eventually(what: impl Fn() -> bool) {
     let began = Instant::now();
     while !what() {
-        assert!(began.elapsed() < LONG, "waited in vain");
+        assert!(
+            began.elapsed() < LONG,
+            "timed out waiting for the condition"
+        );
         thread::yield_now();
     }
 }
@@ -61,7 +64,7 @@ fn a_running_call_ends_when_its_deadline_passes() {
         io.run_within(SHORT, pending::<()>()),
         Err(CallError::TimedOut)
     );
-    // The dropped futures do not count as jobs any more.
+    // The dropped futures no longer count as jobs.
     assert_eq!(io.drain(LONG), 0);
 }
 
@@ -104,7 +107,10 @@ fn a_call_that_is_cancelled_before_it_begins_never_runs() {
     let open = occupy(&worker);
     let (queued_count, body) = counter();
     let queued = call(&worker, body);
-    assert!(queued.cancel() && queued.cancel(), "twice is true");
+    assert!(
+        queued.cancel() && queued.cancel(),
+        "cancelling twice returns true"
+    );
     let (dropped_count, body) = counter();
     drop(call(&worker, body));
     let (detached_count, body) = counter();
@@ -142,13 +148,13 @@ fn a_running_call_can_be_cancelled() {
     assert_eq!(seen.recv_timeout(LONG), Ok(Err(CallError::Cancelled)));
     let begun = other.join().unwrap();
 
-    // Cancelled by dropping the future of the call.
+    // Cancelled by dropping the call's future.
     let running = call(&worker, body(started.clone(), send.clone())).into_future();
     begun.recv_timeout(LONG).unwrap();
     drop(running);
     assert_eq!(seen.recv_timeout(LONG), Ok(Err(CallError::Cancelled)));
 
-    // A future is dropped at the await where it waits.
+    // A future is dropped at its pending await point.
     let alive = Arc::new(());
     let held = alive.clone();
     let running = call(&io, async move {
@@ -203,12 +209,12 @@ fn inner_calls_are_cancelled_with_the_outer() {
         let inner = io.clone();
         let outer = call_with(&worker, &Cancel::within(time), move || {
             let from_closure = inner.run(pending::<()>());
-            // Work that is handed over without waiting for it is not cancelled.
-            let (told, tell) = mpsc::channel();
-            let forgotten = async move { told.send(Cancel::current().check()).unwrap() };
+            // Fire-and-forget work is not cancelled.
+            let (check_tx, check_rx) = mpsc::channel();
+            let forgotten = async move { check_tx.send(Cancel::current().check()).unwrap() };
             inner.spawn(forgotten).unwrap();
-            let told = tell.recv_timeout(LONG).unwrap();
-            send.send((from_closure, told)).unwrap();
+            let checked = check_rx.recv_timeout(LONG).unwrap();
+            send.send((from_closure, checked)).unwrap();
         });
         assert_eq!(outer.result(), Err(CallError::TimedOut));
         seen.recv_timeout(LONG).ok()
@@ -252,17 +258,17 @@ fn shields_delay_a_cancel_and_can_be_nested() {
     assert_eq!(
         sibling.check(),
         Err(CallError::Cancelled),
-        "the shield is of the child alone"
+        "the shield covers only the child"
     );
     assert_eq!((child.check(), grandchild.check()), (Ok(()), Ok(())));
-    // Calls within the shield continue, also past the deadline.
+    // Calls inside the shield continue, even past the deadline.
     let io = io();
     assert_eq!(io.run_with(&child, async { 1 }), Ok(1));
     let own = grandchild.child();
     own.cancel();
     assert!(
         own.is_cancelled(),
-        "what is cancelled within a shield is not shielded by it"
+        "a shield does not block direct cancellation of a descendant"
     );
 
     let late = child.clone();
@@ -286,7 +292,7 @@ fn a_call_that_shields_itself_ends_and_is_then_cancelled() {
         let _shield = cancel.shield();
         shielded.send(()).unwrap();
         let _ = opened.recv_timeout(LONG);
-        // The call is cancelled by now, but the shielded work still runs to its end.
+        // The call is now cancelled, but the shielded work still runs to completion.
         send.send((cancel.check(), io.run(async { 1 }))).unwrap();
     });
     shield.recv_timeout(LONG).unwrap();

@@ -1,4 +1,4 @@
-//! Portals that are closed, full or draining.
+//! Tests of closed, full and draining portals.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn closed_portals_refuse_work_with_their_name() {
     let text = ended("test-io").to_string();
     assert_eq!(
         text,
-        "test-io was closed before the work was done: submit it before closing, or start another"
+        "test-io was closed before the work completed; submit work before closing it, or start a new one"
     );
 }
 
@@ -135,11 +135,11 @@ fn all_threads_of_a_process_share_one_io_thread() {
 fn a_thread_that_does_not_start_is_an_error() {
     assert!(WorkerThread::start("\0").is_err());
     assert!(IoThread::start("\0").is_err());
-    // The thread of the process is like this if the system gives none.
+    // `io_thread` returns a handle like this if the OS cannot create a thread.
     let none = IoThread::or_refusing("\0");
     let outcome = none.run(async { 1 });
     let CallError::Closed(Closed::NotStarted { reason, .. }) = outcome.unwrap_err() else {
-        panic!("another error");
+        panic!("unexpected error");
     };
     assert!(reason.contains("NUL"), "{reason}");
     assert!(!none.is_open() && none.closing().is_cancelled());

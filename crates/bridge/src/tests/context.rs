@@ -1,4 +1,4 @@
-//! What work takes along to another thread, and that the thread keeps nothing of it.
+//! Tests that context propagates to other threads and does not leak into later work.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn work_takes_its_values_along_and_threads_do_not_keep_them() {
     let blue = Some("blue");
     let called_back = Ok((blue, Ok(Some("green"))));
     assert_eq!(everywhere, (Ok(blue), called_back, blue, blue));
-    // The threads do not keep the values after the work has ended, even with a panic.
+    // Threads do not retain the values after the work completes, even if it panics.
     let panics = || call(&worker, || -> () { panic!("on purpose") });
     let outcome = Context::current().with(Tenant("red")).run(panics).result();
     assert_eq!(outcome, Err(panicked("on purpose")));
@@ -49,7 +49,7 @@ fn destructors_run_in_the_context_of_their_future() {
     let io = io();
     let cancelled = Cancel::new();
     cancelled.cancel();
-    // The future is dropped while it waits, and before it has begun.
+    // Drop the future while it is pending, and before it has started.
     for cancel in [Cancel::within(SHORT), cancelled] {
         let (send, told) = mpsc::channel();
         let tells = Tells(send);
@@ -60,12 +60,12 @@ fn destructors_run_in_the_context_of_their_future() {
         let make = || call_with(&io, &cancel, work);
         let outcome = Context::current().with(Tenant("blue")).run(make).result();
         assert_eq!(outcome.err(), cancel.check().err());
-        // Work that the destructors hand over is cleanup, so it is not cancelled with the call.
+        // Work submitted by destructors is cleanup, so it is not cancelled with the call.
         assert_eq!(told.recv_timeout(LONG), Ok((true, Ok(()))));
     }
 }
 
-/// Where the log of a test goes.
+/// An in-memory log writer.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 

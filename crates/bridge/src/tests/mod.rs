@@ -1,4 +1,4 @@
-//! Tests of the bridge, by what they are about.
+//! Unit tests and their shared helpers.
 
 mod calls;
 mod cancelling;
@@ -21,9 +21,9 @@ use futures::executor::block_on;
 
 use super::*;
 
-/// Longer than anything in these tests takes. A test that waits for so long has failed.
+/// A timeout that only a failing test reaches.
 const LONG: Duration = Duration::from_secs(30);
-/// A deadline that is meant to pass.
+/// A deadline that is expected to expire.
 const SHORT: Duration = Duration::from_millis(20);
 
 fn worker() -> WorkerThread {
@@ -34,7 +34,7 @@ fn io() -> IoThread {
     IoThread::start("test-io").unwrap()
 }
 
-/// Keeps a worker busy until the sender is dropped. When this returns, the worker has begun.
+/// Keeps a worker busy until the returned sender is dropped. Returns once the job has started.
 fn occupy(worker: &WorkerThread) -> Sender<()> {
     let (open, opened) = mpsc::channel();
     let (started, begun) = mpsc::channel();
@@ -47,13 +47,16 @@ fn occupy(worker: &WorkerThread) -> Sender<()> {
     open
 }
 
-/// Repeats an attempt that must begin before a deadline, with longer and longer deadlines, until it succeeds.
+/// Retries an attempt that must start before a deadline, with exponentially longer deadlines.
 fn in_time<T>(attempt: impl Fn(Duration) -> Option<T>) -> T {
     let mut times = (1..=5).map(|power| Duration::from_millis(2 * 10_u64.pow(power)));
-    times.find_map(attempt).expect("begins within 200 s")
+    times
+        .find_map(attempt)
+        .expect("the attempt should start within 200 s")
 }
 
-/// Blocks until the current call is cancelled, as cooperative code does, and returns the error.
+/// Polls the current [`Cancel`] until it is cancelled, as cooperative code does, and returns the
+/// error.
 fn until_cancelled() -> Result<(), CallError> {
     let began = Instant::now();
     while began.elapsed() < LONG {

@@ -1,4 +1,4 @@
-//! Callbacks on the thread that waits.
+//! Tests of callbacks on the waiting thread.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn callbacks_run_in_order_on_the_thread_that_waits() {
     let waiter = Waiter::within(LONG);
     let outer = call(&worker(), submit_all(waiter.portal()));
     waiter.wait(outer).unwrap();
-    // All callbacks have run, although the call had ended before most of them ran.
+    // All callbacks have run, even though the call completed before most of them.
     assert_eq!(std::mem::take(&mut *order.lock().unwrap()), expected);
 
     let jobs = LocalJobs::new();
@@ -45,7 +45,7 @@ fn callbacks_after_the_wait_are_refused() {
         Err(Closed::Ended { .. })
     ));
 
-    // A call whose waiter is dropped without a wait does not hang either.
+    // A call does not hang if its waiter is dropped without waiting.
     let waiter = Waiter::new();
     let queued = call(&waiter.portal(), || ());
     drop(waiter);
@@ -61,8 +61,8 @@ fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
         let here = waiter.portal();
         let outer = call(&worker, move || {
             let how = until_cancelled();
-            // This call does not inherit the cancel, so it is refused because the portal is closed, and not because of
-            // the cancel.
+            // Use a fresh `Cancel`, so that this call fails because the portal is closed and not
+            // because of cancellation.
             let refused = call_with(&here, &Cancel::new(), || ()).result();
             stopped.send((how, refused)).unwrap();
         });
@@ -72,7 +72,7 @@ fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
     assert_eq!(how, Err(CallError::Cancelled));
     assert!(is_ended(refused));
 
-    // A callback that is still queued then does not run.
+    // A callback that is still queued at cancellation does not run.
     let ran = Arc::new(AtomicUsize::new(0));
     let cancel = Cancel::new();
     let waiter = Waiter::with(cancel.clone());
