@@ -287,8 +287,7 @@ fn table(fields: &[Field], path: &str, said: &mut BTreeMap<String, String>) -> S
         let field = field.trim_start_matches(ITEM);
         let name = field.rsplit('.').next().unwrap_or_default();
         let key = format!("{name} {kind} {meaning}");
-        let is_plain = *meaning == format!("Its {name}.");
-        if is_plain || said.contains_key(&key) {
+        if said.contains_key(&key) {
             known.push(format!("`{field}`"));
         } else {
             said.insert(key, link(path));
@@ -298,7 +297,7 @@ fn table(fields: &[Field], path: &str, said: &mut BTreeMap<String, String>) -> S
     if !known.is_empty() {
         let _ = writeln!(
             out,
-            "\nAlso, as above or as the name says: {}.",
+            "\nOther fields, as described above: {}.",
             known.join(", ")
         );
     }

@@ -13,6 +13,7 @@ use kube::Client;
 use kube::api::DynamicObject;
 use serde_json::json;
 
+use crate::api::conditions::{ConditionReason, ConditionType};
 use crate::api::names;
 use crate::cli::error::{CliError, failed};
 use crate::cli::look::words::counted;
@@ -147,7 +148,9 @@ fn is_seen(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     let is_it = |it: &serde_json::Value| {
-        it["type"] == "Quarantined" && it["status"] == "True" && it["reason"] == "SetAside"
+        it["type"] == ConditionType::Quarantined.as_str()
+            && it["status"] == "True"
+            && it["reason"] == ConditionReason::SetAside.as_str()
     };
     conditions.any(is_it) && status["fenced"] != true
 }

@@ -19,7 +19,7 @@ use super::{Acquired, Arguments, OnLoss, purpose};
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output;
-use crate::cli::run::backend::Backend;
+use crate::cli::run::backend::{Backend, Detail};
 use crate::cli::run::descriptors;
 use crate::cli::run::held::Held;
 use crate::cli::run::words;
@@ -131,7 +131,7 @@ async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliErr
             () = tokio::time::sleep(pause) => {}
         }
         pause = SAY_EVERY;
-        let reason = backend.obstacles(&ask, since.elapsed()).await;
+        let reason = backend.obstacles(&ask, since.elapsed(), Detail::Full).await;
         if reason != said {
             let _ = told(&Line::Waiting(reason.clone()));
             said = reason;

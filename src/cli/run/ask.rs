@@ -116,11 +116,11 @@ impl RequestArgs {
             .map(|(name, _, texts)| ((*name).to_owned(), texts.join(",")))
             .collect();
         let spec = request::parse(&annotations).map_err(|error| {
-            let mut text = error.to_string();
-            for (name, flag, _) in &given {
-                text = text.replace(&format!("annotation {name}"), flag);
-            }
-            CliError::Usage(text)
+            let flag = given.iter().find(|(name, ..)| *name == error.annotation);
+            CliError::Usage(match flag {
+                Some((_, flag, _)) => format!("{flag}: {}", error.problem),
+                None => error.to_string(),
+            })
         })?;
         let Some(spec) = spec else {
             let why = "no slots and no locks requested: use --slots or --lock";

@@ -54,6 +54,16 @@ pub(in crate::cli) struct Backend {
     idle: Mutex<Option<(Instant, Option<String>)>>,
 }
 
+/// The level of detail in an explanation of why a request is waiting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Detail {
+    /// Includes the request and the claim names of all holders.
+    Full,
+    /// For a terminal status line: omits the request, and the long, random claim names of holders
+    /// that have a description.
+    Brief,
+}
+
 struct Connected {
     client: Client,
     server: Server,
@@ -223,7 +233,12 @@ impl Backend {
     }
 
     /// Explains in one line why a request is still waiting. Empty if the reason is not known yet.
-    pub(in crate::cli) async fn obstacles(&self, ask: &Ask, waited: Duration) -> String {
+    pub(in crate::cli) async fn obstacles(
+        &self,
+        ask: &Ask,
+        waited: Duration,
+        detail: Detail,
+    ) -> String {
         // Stay silent for now: a credential plugin may be prompting on the terminal.
         let connected = self.connected.get();
         let Some(Connected { client, server, .. }) =
@@ -234,20 +249,27 @@ impl Backend {
         let Ok(ask) = self.of_worker(ask.clone()).await else {
             return String::new();
         };
+        let prefix = match detail {
+            Detail::Full => format!("waiting for {ask}"),
+            Detail::Brief => "waiting".to_owned(),
+        };
         let mut idle = self.idle.lock().await;
         if idle.as_ref().is_none_or(|it| it.0.elapsed() >= IDLE_EVERY) {
             *idle = Some((Instant::now(), refused::idle(server, &ask).await));
         }
         if let Some((_, Some(why))) = &*idle {
-            return format!("waiting for {ask}: {why}");
+            return format!("{prefix}: {why}");
         }
         let wanted = ask.mentions.iter().map(|it| Wanted {
             lock: it.kind() == MentionKind::Lock,
             key: key(it),
         });
-        let obstacles = client.obstacles(wanted.collect(), waited).await;
+        let obstacles = match detail {
+            Detail::Full => client.obstacles(wanted.collect(), waited).await,
+            Detail::Brief => client.brief_obstacles(wanted.collect(), waited).await,
+        };
         // Holder descriptions come from other users and must be escaped.
-        printable(&format!("waiting for {ask}: {obstacles}"))
+        printable(&format!("{prefix}: {obstacles}"))
     }
 
     /// Closes the client, waiting for in-flight releases.

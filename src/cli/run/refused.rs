@@ -9,7 +9,7 @@ use crate::cli::error::{CliError, ended};
 use crate::cli::exit;
 use crate::cli::look::{Server, limits};
 use crate::client::{AcquireError, TryAcquireError};
-use crate::ledger::LimitKind;
+use crate::ledger::{LimitKind, Reason};
 
 /// Converts an SDK acquisition error into a [`CliError`].
 pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) -> CliError {
@@ -23,9 +23,13 @@ pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) 
             return ended(exit::TIMEOUT, message);
         }
     };
+    let reason = match &error {
+        AcquireError::Denied { reason, .. } => Some(Reason::parse(reason)),
+        _ => None,
+    };
     let code = match &error {
         AcquireError::Timeout { .. } => exit::TIMEOUT,
-        AcquireError::Denied { reason, .. } if reason == "Superseded" => exit::SUPERSEDED,
+        AcquireError::Denied { .. } if reason == Some(Reason::Superseded) => exit::SUPERSEDED,
         AcquireError::Missing { .. }
         | AcquireError::Denied { .. }
         | AcquireError::IdConflict { .. }
@@ -42,7 +46,7 @@ pub(super) async fn refused(server: &Server, ask: &Ask, error: TryAcquireError) 
             )
         }),
         AcquireError::Missing { .. } => missing(server, ask).await,
-        AcquireError::Denied { reason, .. } if reason == "WorkerUnknown" => Some(format!(
+        AcquireError::Denied { .. } if reason == Some(Reason::WorkerUnknown) => Some(format!(
             "{ask}: this is a per-worker limit; add --worker NAME"
         )),
         AcquireError::Forbidden(_) => Some(format!(

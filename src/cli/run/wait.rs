@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use super::ask::{self, Ask};
-use super::backend::Backend;
+use super::backend::{Backend, Detail};
 use super::signals::Signals;
 use crate::cli::error::CliError;
 use crate::cli::output;
@@ -35,11 +35,16 @@ pub(in crate::cli) async fn shown<T>(
     quiet: bool,
 ) -> Result<T, CliError> {
     let mut what = std::pin::pin!(what);
-    let mut line = Line::new(ask, quiet);
+    let mut line = Line::new(quiet);
+    let detail = if line.terminal {
+        Detail::Brief
+    } else {
+        Detail::Full
+    };
     let since = line.since;
     let look_after = async |pause| {
         tokio::time::sleep(pause).await;
-        backend.obstacles(ask, since.elapsed()).await
+        backend.obstacles(ask, since.elapsed(), detail).await
     };
     let mut reading = std::pin::pin!(look_after(SILENT));
     let mut draws = tokio::time::interval(DRAW_EVERY);
@@ -68,8 +73,6 @@ pub(in crate::cli) fn interrupted(signal: Signal, for_what: &str) -> CliError {
 
 /// The status line on stderr.
 struct Line {
-    /// The prefix of every reason, which repeats the request.
-    repeats: String,
     since: Instant,
     terminal: bool,
     reason: String,
@@ -78,9 +81,8 @@ struct Line {
 }
 
 impl Line {
-    fn new(ask: &Ask, quiet: bool) -> Self {
+    fn new(quiet: bool) -> Self {
         Self {
-            repeats: format!("waiting for {ask}: "),
             since: Instant::now(),
             terminal: !quiet && std::io::stderr().is_terminal() && output::can_redraw(),
             reason: String::new(),
@@ -94,14 +96,7 @@ impl Line {
     }
 
     fn say(&mut self, reason: &str) {
-        if self.terminal {
-            self.reason = match reason.strip_prefix(&self.repeats) {
-                Some(rest) => format!("waiting: {}", brief(rest)),
-                None => brief(reason),
-            };
-            return;
-        }
-        if reason != self.reason {
+        if !self.terminal && reason != self.reason {
             output::tell(reason);
         }
         reason.clone_into(&mut self.reason);
@@ -125,38 +120,6 @@ impl Drop for Line {
     }
 }
 
-/// Shortens a reason for the terminal by omitting the long, random claim names of holders that have
-/// a description.
-fn brief(reason: &str) -> String {
-    let mut parts = reason.split("claim ");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        match part.split_once(" (") {
-            Some((name, rest)) if !name.contains(char::is_whitespace) => match closed(rest) {
-                Some((described, rest)) => text.extend([described, rest]),
-                None => text.extend(["claim ", part]),
-            },
-            _ => text.extend(["claim ", part]),
-        }
-    }
-    text
-}
-
-/// Splits `text` at the matching closing parenthesis.
-fn closed(text: &str) -> Option<(&str, &str)> {
-    let mut open = 1_usize;
-    let at = text.find(|it| {
-        match it {
-            '(' => open = open.saturating_add(1),
-            ')' => open = open.saturating_sub(1),
-            _ => {}
-        }
-        open == 0
-    })?;
-    let (before, rest) = text.split_at_checked(at)?;
-    Some((before, rest.strip_prefix(')')?))
-}
-
 /// Returns the default holder description for a command: the host and program name, without
 /// arguments.
 pub(in crate::cli) fn purpose(words: &[std::ffi::OsString]) -> String {
@@ -167,23 +130,6 @@ pub(in crate::cli) fn purpose(words: &[std::ffi::OsString]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn holders_in_a_terminal_are_called_what_they_call_themselves() {
-        for (reason, shown) in [
-            (
-                "lock deploy: held by claim claim-x7 (release 1.4 (beta)), 1 waits",
-                "lock deploy: held by release 1.4 (beta), 1 waits",
-            ),
-            (
-                "3 slots are held by claim claim-a, claim claim-b (b), pod p1 and 2 more",
-                "3 slots are held by claim claim-a, b, pod p1 and 2 more",
-            ),
-            ("held by claim a (claim ", "held by claim a (claim "),
-        ] {
-            assert_eq!(brief(reason), shown);
-        }
-    }
 
     #[test]
     fn the_description_of_a_command_has_no_arguments() {
