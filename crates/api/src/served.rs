@@ -14,6 +14,8 @@ pub const DOCUMENT: &str = "/openapi/v3/apis/sluice.dev/v1alpha1";
 const NAMED_MAX: usize = 5;
 /// The schema keywords that set upper bounds.
 const BOUNDS: [&str; 4] = ["maximum", "maxItems", "maxLength", "maxProperties"];
+/// Fields that an older CRD may prune without harm, because their readers have a fallback.
+const INFORMATIONAL: [&str; 1] = ["SlotClaim.status.ahead"];
 
 /// Describes the schema features that are missing from an OpenAPI document. Returns an empty string
 /// if there are none.
@@ -63,6 +65,7 @@ fn lacks(crd: &Value, served: &Value) -> Vec<String> {
             &mut found,
         );
     }
+    found.retain(|path| !INFORMATIONAL.contains(&path.as_str()));
     found
 }
 
@@ -133,6 +136,16 @@ mod tests {
         newer.pointer_mut(spec).unwrap()["colour"] = json!({"type": "string"});
         assert_eq!(crd_lacks(&ours, &newer), "");
         assert_eq!(crd_lacks(&newer, &ours), "ConcurrencyLimit.spec.colour");
+    }
+
+    #[test]
+    fn a_crd_without_the_queue_position_is_not_outdated() {
+        let ours = serde_json::to_value(crate::claim::crd()).unwrap();
+        let mut older = ours.clone();
+        let status = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties";
+        let fields = older.pointer_mut(status).unwrap().as_object_mut().unwrap();
+        assert!(fields.remove("ahead").is_some());
+        assert_eq!(crd_lacks(&ours, &older), "");
     }
 
     #[test]

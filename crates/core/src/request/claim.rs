@@ -172,7 +172,10 @@ impl Request {
                 reason,
                 message: message.text.as_str().into(),
             };
-            self.claim.ahead = message.ahead;
+            // An abort has already composed the final message, and its position goes with it.
+            if !matches!(self.phase, Phase::Aborting(_)) {
+                self.claim.ahead = message.ahead;
+            }
             self.side_patch(RequestAction::Claim(action), context, actions);
         }
     }
