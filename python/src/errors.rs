@@ -8,6 +8,7 @@ use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{
     AcquireError, ConnectError, Explanation, LockError, Loss, ReleaseError, TryAcquireError,
 };
+use sluice::ledger::Reason;
 
 use crate::asked::Named;
 use crate::seen::seen;
@@ -61,32 +62,7 @@ pub(crate) fn not_granted(
         },
         _ => ("AcquireError", "", None),
     };
-    let mut said = match &error {
-        TryAcquireError::Acquire(AcquireError::Timeout {
-            request, detail, ..
-        }) if named.has_no_time => format!("{request} is not free: {detail}"),
-        error => error.to_string(),
-    };
-    // The controller's message says what to write on a pod, if only the limit is missing and not its whole namespace.
-    let on_a_pod = said.find("; create it").filter(|_| class == "LimitMissing");
-    said.truncate(on_a_pod.unwrap_or(said.len()));
-    said += match class {
-        "AcquireTimeout" => "; allow more time with timeout=, or try again later",
-        "NotFree" => "; try again later, or wait for it",
-        "LimitMissing" if on_a_pod.is_some() => {
-            "; create it, or go on without it with if_missing=\"ignore\""
-        }
-        "Forbidden" if said.ends_with("Unauthorized") => {
-            ", so these credentials are wrong or have expired: log in again"
-        }
-        "Forbidden" => "; this user needs the role sluice-claimer in that namespace",
-        "ClientClosed" => "; make another client",
-        "Denied" if said.contains("(NoDecay)") => "; to hold slots, use concurrency()",
-        "Denied" if said.contains("(WorkerUnknown)") => {
-            "; use worker(), or name one as in \"gpu:worker-1\""
-        }
-        _ => "",
-    };
+    let message = describe(&error, &named);
     let made = || -> PyResult<PyErr> {
         let obstacles = why.map(Explanation::obstacles).unwrap_or_default();
         let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
@@ -97,9 +73,56 @@ pub(crate) fn not_granted(
         attributes.set_item("waited", waited.unwrap_or_default().as_secs_f64())?;
         attributes.set_item("limits", PyTuple::new(py, limits)?)?;
         attributes.set_item("ahead", obstacles.ahead)?;
-        raised(py, class, said, Some(&attributes))
+        raised(py, class, message, Some(&attributes))
     };
     made().unwrap_or_else(|error| error)
+}
+
+/// Formats an acquisition error, with advice for Python callers.
+fn describe(error: &TryAcquireError, named: &Named) -> String {
+    match error {
+        TryAcquireError::Full { .. } => format!("{error}; try again later, or wait for it"),
+        TryAcquireError::Acquire(error) => match error {
+            AcquireError::Timeout {
+                request, detail, ..
+            } if named.has_no_time => format!("{request} is not free: {detail}{}", advice(error)),
+            AcquireError::Missing { .. } => replace_pod_advice(error.to_string()),
+            _ => format!("{error}{}", advice(error)),
+        },
+        _ => error.to_string(),
+    }
+}
+
+/// Returns the advice to append to an error's message, which may be empty.
+fn advice(error: &AcquireError) -> &'static str {
+    match error {
+        AcquireError::Timeout { .. } => "; allow more time with timeout=, or try again later",
+        AcquireError::Forbidden(_) if error.is_unauthenticated() => {
+            ", so these credentials are wrong or have expired: log in again"
+        }
+        AcquireError::Forbidden(_) => "; this user needs the role sluice-claimer in that namespace",
+        AcquireError::Closed => "; make another client",
+        AcquireError::Denied { reason, .. } => match Reason::parse(reason) {
+            Reason::NoDecay => "; to hold slots, use concurrency()",
+            Reason::WorkerUnknown => "; use worker(), or name one as in \"gpu:worker-1\"",
+            _ => "",
+        },
+        _ => "",
+    }
+}
+
+/// Replaces the controller's advice for a missing limit, which uses pod annotation syntax, with
+/// its Python equivalent.
+///
+/// This is for display only. A message without that advice, such as one that suggests a similar
+/// name or reports a missing namespace, is returned unchanged.
+fn replace_pod_advice(message: String) -> String {
+    match message.split_once("; create it") {
+        Some((cause, _)) => {
+            format!("{cause}; create it, or go on without it with if_missing=\"ignore\"")
+        }
+        None => message,
+    }
 }
 
 /// The slots are lost.

@@ -28,8 +28,8 @@ use http::Method;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::ObjectList;
 use kube::{Api, Client, Config, Resource as _};
-use serde::Serialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, Wanted};
@@ -109,7 +109,17 @@ impl Cluster {
         format!("{}/{name}", self.claims)
     }
 
-    /// Creates a claim with this priority.
+    /// Reads a claim, or returns `None` if it does not exist.
+    async fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
+        let path = self.claim(name);
+        match call::<Value, T>(&self.client, Method::GET, &path, JSON, None).await {
+            Ok(claim) => Ok(Some(claim)),
+            Err(StoreError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Creates a claim. `priority` is used only to log the server's warnings.
     async fn post(&self, claim: &Value, priority: Option<i32>) -> Result<SlotClaim, StoreError> {
         let path = format!("{}?fieldManager={}", self.claims, names::FIELD_MANAGER);
         let created = async {
@@ -208,12 +218,14 @@ impl Store for Cluster {
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
-        let path = self.claim(name);
-        match call::<Value, SlotClaim>(&self.client, Method::GET, &path, JSON, None).await {
-            Ok(claim) => Ok(Some(claim.into())),
-            Err(StoreError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(self.read::<SlotClaim>(name).await?.map(Into::into))
+    }
+
+    async fn get_with_position(
+        &self,
+        name: &str,
+    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
+        self.read(name).await?.map(with_position).transpose()
     }
 
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
@@ -310,7 +322,15 @@ impl std::fmt::Debug for Cluster {
     }
 }
 
-/// The changes that renew a claim.
+/// Decodes a claim and its `status.ahead`, which [`SlotClaim`] does not include.
+fn with_position(object: Value) -> Result<(ClaimVersion, Option<u32>), StoreError> {
+    let queue = claim::ClaimQueueStatus::deserialize(&object["status"]).unwrap_or_default();
+    let claim: SlotClaim = serde_json::from_value(object)
+        .map_err(|error| meaning(kube::Error::SerdeError(error), false))?;
+    Ok((claim.into(), queue.ahead))
+}
+
+/// Returns the patch operations that renew a claim.
 fn renewing(seq: i64, copies: Option<i32>) -> Vec<Value> {
     let mut changes = vec![json!({"op": "replace", "path": "/spec/renew", "value": renewal(seq)})];
     changes.extend(
@@ -331,4 +351,41 @@ fn renewal(seq: i64) -> Value {
         time: Some(format!("{:.6}", Timestamp::now())),
     };
     serde_json::to_value(renewal).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{Request, Response};
+    use kube::client::Body;
+
+    use super::*;
+    use crate::store::why;
+
+    /// Returns the queue position that the SDK reports for a claim with this status.
+    async fn reported_position(status: Value) -> Option<u32> {
+        let claim = json!({
+            "apiVersion": names::API_VERSION, "kind": "SlotClaim",
+            "metadata": {"name": "c"}, "spec": {"holder": "h"}, "status": status,
+        });
+        let server = tower::service_fn(move |_: Request<Body>| {
+            let body = Body::from(claim.to_string().into_bytes());
+            async { Ok::<_, tower::BoxError>(Response::new(body)) }
+        });
+        let store = Cluster::of(Client::new(server, "default"), None);
+        let (_, obstacles) = why::look(&store, &[], Default::default(), Some("c")).await;
+        obstacles.ahead
+    }
+
+    #[tokio::test]
+    async fn status_ahead_takes_precedence_over_the_message() {
+        let mut status = json!({
+            "reason": "WaitingForSlots",
+            "message": "limit gpu is full; 2 of 2 slots are held, 1 ahead",
+        });
+        // An older controller writes only the message.
+        assert_eq!(reported_position(status.clone()).await, Some(1));
+        status["ahead"] = json!(7);
+        assert_eq!(reported_position(status).await, Some(7));
+        assert_eq!(reported_position(Value::Null).await, None);
+    }
 }

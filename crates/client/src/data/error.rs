@@ -112,6 +112,16 @@ impl AcquireError {
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Timeout { .. } | Self::Unavailable(_))
     }
+
+    /// Returns whether the API server rejected the credentials (401) rather than the operation
+    /// (403).
+    ///
+    /// [`Self::Forbidden`] covers both and ends with the server's message, which for a 401 is
+    /// always `Unauthorized`.
+    #[doc(hidden)]
+    pub fn is_unauthenticated(&self) -> bool {
+        matches!(self, Self::Forbidden(message) if message.ends_with("Unauthorized"))
+    }
 }
 
 impl From<AcquireError> for io::Error {

@@ -194,6 +194,13 @@ impl Store for Embedded {
     }
 
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError> {
+        Ok(self.get_with_position(name).await?.map(|(claim, _)| claim))
+    }
+
+    async fn get_with_position(
+        &self,
+        name: &str,
+    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
         Ok(self.shared.with(|world| {
             let row = world.named(name)?;
             let mut claim = row.read();
@@ -203,7 +210,7 @@ impl Store for Embedded {
                 claim.status.reason = told.reason.into_owned();
                 claim.status.message = told.message;
             }
-            Some(claim)
+            Some((claim, row.ahead))
         }))
     }
 
@@ -222,7 +229,9 @@ impl Store for Embedded {
             check_renewal(row, swap.new_seq)?;
             match row.read().version == swap.version {
                 true => Ok(()),
-                false => Err(StoreError::Refused("it has changed".to_owned())),
+                false => Err(StoreError::Refused(
+                    "the claim has been modified".to_owned(),
+                )),
             }
         };
         self.update(&swap.at, check, |row| {
@@ -239,7 +248,9 @@ impl Store for Embedded {
         self.shared.with(|world| {
             let row = world.named(name).ok_or_else(|| not_found(name))?;
             if row.view.uid.as_str() != uid {
-                return Err(StoreError::Refused("its uid is another".to_owned()));
+                return Err(StoreError::Refused(
+                    "the claim's uid does not match".to_owned(),
+                ));
             }
             let uid = row.view.uid.clone();
             world.delete(&uid);

@@ -21,6 +21,8 @@ pub(super) struct Row {
     pub(super) spec: Box<SlotClaimSpec>,
     pub(super) reason: String,
     pub(super) message: String,
+    /// The queue position that the ledger reported together with `message`.
+    pub(super) ahead: Option<u32>,
     granted_at: Option<Micros>,
     /// How many fencing tokens its grant has.
     uses: u32,
@@ -78,6 +80,7 @@ impl Row {
             spec,
             reason: String::new(),
             message: String::new(),
+            ahead: None,
             granted_at: None,
             uses: 1,
             holder: None,

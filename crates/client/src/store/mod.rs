@@ -121,7 +121,16 @@ pub trait Store: Debug + Send + Sync + 'static {
     /// Reads the present version of a claim, never an older one from a cache.
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError>;
 
-    /// All claims that live as long as the pod with this UID. Stores without pods have none.
+    /// Like [`Store::get`], but also returns the claim's queue position (`status.ahead`) if the
+    /// store knows it.
+    async fn get_with_position(
+        &self,
+        name: &str,
+    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
+        Ok(self.get(name).await?.map(|claim| (claim, None)))
+    }
+
+    /// Lists the claims that are bound to the pod with this UID. A store without pods returns none.
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
         let _ = uid;
         Ok(Vec::new())

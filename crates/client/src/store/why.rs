@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Store, StoreError};
 use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
-use sluice_core::{Cause, ahead_in, lacks_room, unread};
+use sluice_core::{Reason, ahead_in, unread};
 
 /// Most holders that a message names.
 const HOLDERS_TOLD: usize = 5;
@@ -25,14 +25,12 @@ const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// Part of the message if no controller is running.
 pub(crate) const UNANSWERED: &str = "no controller is responding (`sluice check` says more)";
 
-/// The controller's message begins with this if a claim has reached its timeout. The reason follows.
-const TIMED_OUT: &str = "(spec.timeoutSeconds); ";
-
 /// What the controller wrote on a claim.
 #[derive(Debug)]
 struct Said {
-    reason: String,
+    reason: Reason,
     message: String,
+    ahead: Option<u32>,
 }
 
 /// Explains why this request has not been granted after this wait, in words and as values. `claim` is the request's
@@ -43,26 +41,68 @@ pub(crate) async fn look(
     waited: Duration,
     claim: Option<&str>,
 ) -> (String, Obstacles) {
-    let look = futures::future::join(statuses(store, wanted), said(store, claim));
-    let looked = tokio::time::timeout(LOOK_PATIENCE, look).await;
-    let (limits, said) = looked.unwrap_or_default();
+    let (limits, said) = read_state(store, wanted, claim).await;
     let text = detail(waited, &limits, said.as_ref());
-    let ahead = said.and_then(|said| ahead_in(&said.message));
+    let ahead = said.and_then(|said| said.ahead);
     (text, Obstacles { limits, ahead })
 }
 
+/// Like [`look`], but returns only the message, with holders shortened by [`abbreviate`].
+pub(crate) async fn brief(
+    store: &dyn Store,
+    wanted: &[Wanted],
+    waited: Duration,
+    claim: Option<&str>,
+) -> String {
+    let (mut limits, status) = read_state(store, wanted, claim).await;
+    abbreviate(&mut limits);
+    detail(waited, &limits, status.as_ref())
+}
+
+/// Shows each holder that has a description by that description alone. Claim names are long and
+/// random.
+fn abbreviate(statuses: &mut [LimitStatus]) {
+    let found = statuses.iter_mut().filter_map(|it| it.found.as_mut());
+    for held_by in found.flat_map(|it| &mut it.holders) {
+        if !held_by.holder.is_empty() {
+            held_by.who = std::mem::take(&mut held_by.holder);
+        }
+    }
+}
+
+/// Reads the limits and the claim's status concurrently. Returns neither on a timeout.
+async fn read_state(
+    store: &dyn Store,
+    wanted: &[Wanted],
+    claim: Option<&str>,
+) -> (Vec<LimitStatus>, Option<Said>) {
+    let reads = futures::future::join(statuses(store, wanted), said(store, claim));
+    let read = tokio::time::timeout(LOOK_PATIENCE, reads).await;
+    read.unwrap_or_default()
+}
+
 async fn said(store: &dyn Store, claim: Option<&str>) -> Option<Said> {
-    let claim = store.get(claim?).await.ok()??;
+    let (claim, ahead) = store.get_with_position(claim?).await.ok()??;
     if claim.status.phase == ClaimPhase::Granted {
         // Another acquisition of this program has been granted the claim.
         return None;
     }
     let (reason, message) = (claim.status.reason, claim.status.message);
-    let told = message.split_once(TIMED_OUT).map(|it| it.1.to_owned());
-    (!reason.is_empty()).then_some(Said {
-        reason,
-        message: told.unwrap_or(message),
+    (!reason.is_empty()).then(|| Said {
+        reason: Reason::parse(&reason),
+        message: without_timeout_prefix(&message).to_owned(),
+        // Older controllers and CRDs have no `status.ahead`.
+        ahead: ahead.or_else(|| ahead_in(&message)),
     })
+}
+
+/// Strips "not granted within 5 s (spec.timeoutSeconds); " from the controller's message, because
+/// the SDK's error already reports the timeout.
+///
+/// This is for display only. A message that is worded differently is shown in full.
+fn without_timeout_prefix(message: &str) -> &str {
+    let parts = message.split_once("(spec.timeoutSeconds); ");
+    parts.map_or(message, |(_, cause)| cause)
 }
 
 /// Checks whether the server answers at all, or says why it does not. It reads this claim, which need not exist.
@@ -115,7 +155,7 @@ pub(crate) async fn own_words(store: &dyn Store, held_by: &mut HeldBy) {
 /// Explains in words why a request has not been granted after this wait.
 fn detail(waited: Duration, statuses: &[LimitStatus], said: Option<&Said>) -> String {
     if let Some(said) = said
-        && !explains(statuses, &said.reason)
+        && !explains(statuses, said.reason)
     {
         return said.message.clone();
     }
@@ -143,7 +183,7 @@ fn is_unanswered(waited: Duration, statuses: &[LimitStatus]) -> bool {
 }
 
 /// Whether these statuses explain why a request waits, if the controller gives this reason.
-fn explains(statuses: &[LimitStatus], reason: &str) -> bool {
+fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
     let stops = |status: &LimitStatus| {
         status.missing || status.found.as_ref().is_some_and(|it| !it.idle.is_empty())
     };
@@ -153,7 +193,7 @@ fn explains(statuses: &[LimitStatus], reason: &str) -> bool {
         found.is_some_and(|it| it.slots.map_or(it.held > 0, |slots| used(it) >= slots))
     };
     let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
-    let for_room = lacks_room(reason) || reason == Cause::TimedOut.reason();
+    let for_room = reason.is_capacity() || reason == Reason::SlotTimeout;
     statuses.iter().all(is_read)
         && (statuses.iter().any(stops) || for_room && statuses.iter().any(is_full))
 }
@@ -287,12 +327,33 @@ mod tests {
         assert_eq!(detail(SOON, &[paused], None), "limit api is paused");
     }
 
+    #[test]
+    fn the_brief_form_shows_holders_by_their_description() {
+        let claim = |name: &str, description: &str| HeldBy {
+            who: format!("claim {name}"),
+            claim: Some(name.to_owned()),
+            holder: description.to_owned(),
+        };
+        let mut statuses = [limit(Found {
+            slots: Some(3),
+            held: 3,
+            holders: vec![claim("a", ""), claim("b", "release 1.4 (beta)"), holder(1)],
+            ..Found::default()
+        })];
+        abbreviate(&mut statuses);
+        assert_eq!(
+            detail(SOON, &statuses, None),
+            "limit api: 3 of 3 slots are held by claim a, release 1.4 (beta), pod p1"
+        );
+    }
+
     /// `sluice why` uses the same message for a claim.
     #[test]
     fn the_controllers_message_is_used_if_statuses_explain_nothing() {
         let said = |reason: &str| Said {
-            reason: reason.to_owned(),
+            reason: Reason::parse(reason),
             message: "the controller's word".to_owned(),
+            ahead: None,
         };
         let full = Found {
             slots: Some(2),
@@ -320,7 +381,7 @@ mod tests {
         }
         assert_eq!(
             detail(SOON, &[hidden], None),
-            "limit own/api may not be read, and no controller has said yet why this waits"
+            "permission denied reading limit own/api, and the controller has not reported a reason yet"
         );
     }
 

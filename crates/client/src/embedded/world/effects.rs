@@ -108,13 +108,18 @@ impl World {
 
     fn patch(&mut self, patch: RequestPatch) -> Command {
         let kind = patch.kind();
+        let ahead = self.ledger.ahead_for(&patch);
         let version = self.next_version();
         let outcome = match (self.rows.get_mut(&patch.uid), patch.action) {
             (None, _) => PatchOutcome::Gone,
             (Some(row), RequestAction::Claim(action)) => {
                 let revokes = matches!(action, ClaimAction::Revoke { .. });
+                let refuses = matches!(action, ClaimAction::Refuse { .. });
                 let waited = row.phase() == ClaimPhase::Pending;
                 if row.apply(action) {
+                    if refuses {
+                        row.ahead = ahead;
+                    }
                     let ends = waited && row.phase() != ClaimPhase::Pending;
                     self.waits = self.waits.saturating_sub(usize::from(ends));
                     row.view.version = version;
