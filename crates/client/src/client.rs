@@ -1,4 +1,4 @@
-//! The handle of a process to the SDK: every request starts from it.
+//! The [`Client`] handle, the entry point of the SDK.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,7 +8,13 @@ use crate::engine::{DrainReport, Engine};
 use crate::reuse::{Kept, Owed};
 use crate::store::{Pace, Store, why};
 
-/// Gives a process access to slots and locks. Clones share one thread, one watch and one session, and are cheap.
+/// A handle for acquiring slots and locks.
+///
+/// Create one with `Client::try_default` for a cluster, [`Client::embedded`] for limits within this
+/// process, or [`Client::builder`] to set options. Cloning is cheap: all clones share one I/O
+/// thread, one watch and one session.
+///
+/// # Examples
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -28,16 +34,16 @@ pub struct Client {
     _last: Arc<LastHandle>,
 }
 
-/// Settings of requests and guards that set none of their own.
+/// Client-wide defaults for requests and guards.
 #[derive(Debug)]
 pub(crate) struct Defaults {
     /// The initial settings of each request.
     pub(crate) draft: Draft,
-    /// How long a [`DrainGuard`] waits.
+    /// Default timeout of a [`DrainGuard`](crate::DrainGuard).
     pub(crate) drain: Duration,
 }
 
-/// Ends the engine when the last handle of a client is dropped.
+/// Releases idle claims when the last handle to a client is dropped.
 #[derive(Debug)]
 struct LastHandle(Arc<Kept>);
 
@@ -48,7 +54,7 @@ impl Drop for LastHandle {
 }
 
 impl Client {
-    /// Makes a client from an engine whose thread is running.
+    /// Creates a client from a running engine.
     pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults) -> Self {
         let kept = Kept::new(engine);
         Self {
@@ -59,23 +65,34 @@ impl Client {
         }
     }
 
-    /// Closes the client and all its clones: they acquire nothing any more, and waiting requests end. Then waits until
-    /// all guards are gone and their releases are acknowledged, but no longer than `within`.
+    /// Gracefully shuts down the client and all its clones.
+    ///
+    /// Waiting and future acquisitions fail with
+    /// [`AcquireError::Closed`](crate::AcquireError::Closed). This method then waits, for at most
+    /// `within`, until all guards have been dropped and their releases acknowledged. The report
+    /// lists the claims that were left to expire.
     pub async fn close(self, within: Duration) -> DrainReport {
         self.kept.drain(within).await
     }
 
-    /// Like [`Client::close`], but first releases the slots of guards that still exist; these guards are lost. For the
-    /// end of a process that will not drop its guards, such as one in a static.
+    /// Like [`Client::close`], but first releases the slots of all remaining guards, which then
+    /// report a loss.
+    ///
+    /// Use this before exiting a process that will not drop its guards, such as a guard stored in a
+    /// static.
     pub async fn end(self, within: Duration) -> DrainReport {
         self.engine().give_back_all();
         self.kept.drain(within).await
     }
 
-    /// Call this in a forked child that has a copy of this client, before the child connects a client of its own. The
-    /// copy locks the names of the parent's claims in its pod, and the parent's idle-claims file. Without this call,
-    /// both stay locked until the child exits, even if the parent exits first. The parent keeps everything. The copy
-    /// itself cannot be used in the child.
+    /// Closes the locks that a forked child inherited from this client.
+    ///
+    /// Call this in the child before it connects a new client. The inherited descriptors lock the
+    /// names of the parent's pod-bound claims and its idle-claims file. Without this call, they
+    /// stay locked until the child exits, even if the parent exits first. The parent is unaffected.
+    /// The inherited client itself cannot be used in the child.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
@@ -88,8 +105,13 @@ impl Client {
         self.engine().record.abandon();
     }
 
-    /// Reads how much of these limits is held, who holds it, and how many requests wait. Takes nothing. The first
-    /// holders are shown with their own descriptions, if these may be read.
+    /// Returns the status of the given limits: slots in use, holders and the number of waiting
+    /// requests.
+    ///
+    /// This is a read-only query and acquires nothing. The first few holders include their
+    /// descriptions, if the caller has permission to read them.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -124,12 +146,13 @@ impl Client {
         self.engine().ask(look).await.unwrap_or_default()
     }
 
-    /// The namespace of the client's claims; `embedded` if they exist only in this process.
+    /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.
     pub fn namespace(&self) -> &str {
         self.engine().store().namespace()
     }
 
-    /// Explains in one line why a request for these has not been granted after this wait.
+    /// Returns a one-line explanation of why a request for `wanted` is still waiting after
+    /// `waited`.
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().asks_with(&wanted);
@@ -139,17 +162,28 @@ impl Client {
         self.engine().ask(look).await.unwrap_or_default().0
     }
 
-    /// The pod that the client runs in, if the builder was given one.
+    /// Like [`Client::obstacles`], but shorter: a holder that has a description is identified by
+    /// that description alone, without its claim name.
+    #[doc(hidden)]
+    pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
+        let claim = self.engine().asks_with(&wanted);
+        let query = |store: Arc<dyn Store>| async move {
+            why::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
+        };
+        self.engine().ask(query).await.unwrap_or_default()
+    }
+
+    /// Returns the pod that the client runs in, if one was configured.
     pub(crate) fn pod(&self) -> Option<&Pod> {
         self.defaults.draft.pod.as_ref()
     }
 
-    /// What the requests of this client have taken too little, or too much.
+    /// Returns the client's debts and refunds on rate limits.
     pub(crate) fn owed(&self) -> &Mutex<Owed> {
         &self.owed
     }
 
-    /// The one key under which a limit is remembered, whether or not it was named with the client's namespace.
+    /// Returns the canonical key of a limit, without the client's own namespace as a prefix.
     pub(crate) fn key(&self, limit: &str, worker: Option<&str>) -> String {
         let own = limit.strip_prefix(self.namespace());
         let limit = own.and_then(|it| it.strip_prefix('/')).unwrap_or(limit);
@@ -159,22 +193,22 @@ impl Client {
         }
     }
 
-    /// How a limit serves larger requests than it has slots, if it does.
+    /// Returns how a limit paces requests larger than its burst, if it accepts them.
     pub(crate) fn pace(&self, limit: &str) -> Option<Pace> {
         self.engine().store().direct()?.pace(limit)
     }
 
-    /// The engine, which runs the client's thread.
+    /// Returns the engine, which owns the I/O thread.
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         self.kept.engine()
     }
 
-    /// What the client keeps for its next acquisitions.
+    /// Returns the cache of pooled claims and rate allotments.
     pub(crate) fn kept(&self) -> &Arc<Kept> {
         &self.kept
     }
 
-    /// The settings of requests and guards that set none of their own.
+    /// Returns the client-wide defaults.
     pub(crate) fn defaults(&self) -> &Defaults {
         &self.defaults
     }
