@@ -1,6 +1,7 @@
-//! Sends one request to an API server, and says what the answer means. The controller and the SDK both use it.
+//! Sends single API server requests and classifies their errors. Shared by the controller and the
+//! SDK.
 //!
-//! Each request is sent once. The caller decides whether to try again, because it knows what the request was for.
+//! Nothing is retried here: only the caller knows whether a request is safe to repeat.
 
 use std::time::Duration;
 
@@ -12,17 +13,17 @@ use kube::core::response::StatusDetails;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Media type of objects.
+/// Media type of API objects.
 pub const JSON: &str = "application/json";
-/// Media type of a patch that is a list of operations (RFC 6902).
+/// Media type of a JSON Patch (RFC 6902).
 pub const JSON_PATCH: &str = "application/json-patch+json";
-/// Media type of a patch that is a part of an object (RFC 7386).
+/// Media type of a JSON Merge Patch (RFC 7386).
 pub const MERGE_PATCH: &str = "application/merge-patch+json";
 
-/// Longest `Retry-After` that is respected, in seconds. API servers ask for up to 32.
+/// Upper bound on `Retry-After`, in seconds. API servers send up to 32.
 const RETRY_AFTER_MAX_SECONDS: u32 = 60;
 
-/// Sends one request.
+/// Sends one request and decodes the response.
 pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
     client: &Client,
     method: Method,
@@ -33,7 +34,7 @@ pub async fn call<B: Serialize + ?Sized, T: DeserializeOwned>(
     read(send(client, method, path, content_type, body).await?).await
 }
 
-/// Sends one request, and returns the response before its body is read.
+/// Sends one request and returns the response without reading its body.
 pub(super) async fn send<B: Serialize + ?Sized>(
     client: &Client,
     method: Method,
@@ -55,15 +56,15 @@ pub(super) async fn send<B: Serialize + ?Sized>(
     client.send(request).await
 }
 
-/// Reads an answer. `kube` does the same, but ignores `Retry-After`, which an overloaded server may send only as a
-/// header.
+/// Decodes a response. Unlike `kube`, honours the `Retry-After` header, which may be the only place
+/// where an overloaded server reports its delay.
 pub(super) async fn read<T: DeserializeOwned>(response: Response<Body>) -> kube::Result<T> {
     let (parts, body) = response.into_parts();
     let body = body.collect_bytes().await?;
     if !parts.status.is_client_error() && !parts.status.is_server_error() {
         return parse(&body).map_err(kube::Error::SerdeError);
     }
-    // Proxies and overloaded servers answer in plain text.
+    // Proxies and overloaded servers respond in plain text.
     let plain = |_| Status::failure(String::from_utf8_lossy(&body).trim(), "");
     let mut status = serde_json::from_slice(&body).unwrap_or_else(plain);
     if status.code == 0 {
@@ -86,17 +87,19 @@ pub(super) async fn read<T: DeserializeOwned>(response: Response<Body>) -> kube:
     Err(kube::Error::Api(status.boxed()))
 }
 
-/// Reads JSON. It is faster to check once that all of it is UTF-8 than to check each string.
+/// Parses JSON. Validating UTF-8 once up front is faster than validating each string.
 pub fn parse<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
     match std::str::from_utf8(json) {
         Ok(text) => serde_json::from_str(text),
-        // The error says where the invalid text is.
+        // This error includes the position of the invalid byte.
         Err(_) => serde_json::from_slice(json),
     }
 }
 
-/// How long to wait before the next request, if the server answered 429 (overloaded). The server rejects such a request
-/// before it does anything about it, and asks for a longer pause if the client comes back too early.
+/// Returns how long to wait before the next request if the server responded with 429 (overloaded).
+///
+/// The server rejects such a request without processing it, and increases the delay if the client
+/// retries too early.
 pub fn retry_after(status: &Status) -> Option<Duration> {
     let asked = status
         .details
@@ -106,28 +109,29 @@ pub fn retry_after(status: &Status) -> Option<Duration> {
     (status.code == 429).then(|| Duration::from_secs(seconds.into()))
 }
 
-/// What an error says about the request. Only [`Outcome::Unknown`] leaves open whether the request was applied.
+/// The classification of a failed request. Only with [`Outcome::Unknown`] may the request have been
+/// applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// There is an object of that name already.
+    /// An object with that name already exists.
     Exists,
     /// The object, its kind or its namespace does not exist.
     NotFound,
-    /// The object has changed meanwhile.
+    /// The object was modified concurrently.
     Conflict,
-    /// The object breaks a rule of the server, or a test in the patch failed.
+    /// The object failed validation, or a `test` operation in the patch failed.
     Invalid,
-    /// The caller may not do this.
+    /// The caller is not authenticated or does not have permission.
     Forbidden,
-    /// The request itself is wrong.
+    /// The request is malformed.
     Rejected,
-    /// The server is overloaded and has not looked at the request. [`retry_after`] says how long to wait.
+    /// The server is overloaded and did not process the request. [`retry_after`] returns the delay.
     Busy,
-    /// There was no answer, or the answer does not say whether the request was applied.
+    /// There was no response, or the response leaves open whether the request was applied.
     Unknown,
 }
 
-/// What an error means for the request that caused it, with the server's message.
+/// Classifies an error, and returns the outcome with the server's message.
 pub fn outcome(error: kube::Error) -> (Outcome, String) {
     let status = match error {
         kube::Error::Api(status) => status,
@@ -140,10 +144,10 @@ pub fn outcome(error: kube::Error) -> (Outcome, String) {
         409 => Outcome::Conflict,
         422 => Outcome::Invalid,
         429 => Outcome::Busy,
-        // A timeout does not say whether the request was applied.
+        // A request that timed out may still have been applied.
         408 => Outcome::Unknown,
         400..=499 => Outcome::Rejected,
-        // The server may answer 5xx after it has applied the request.
+        // The server may respond with 5xx after applying the request.
         _ => Outcome::Unknown,
     };
     (outcome, status.message.clone())
@@ -179,8 +183,8 @@ mod tests {
         }
     }
 
-    /// Reads an answer with this status code, `Retry-After` and body. Returns the outcome, the message and the pause in
-    /// seconds.
+    /// Decodes a response with this status code, `Retry-After` and body. Returns the outcome, the
+    /// message and the delay in seconds.
     async fn rejected(code: u16, after: &str, body: &str) -> (Outcome, String, Option<u64>) {
         let mut response = Response::new(Body::from(body.as_bytes().to_vec()));
         *response.status_mut() = http::StatusCode::from_u16(code).unwrap();
@@ -189,7 +193,7 @@ mod tests {
             headers.insert(http::header::RETRY_AFTER, after.parse().unwrap());
         }
         let Err(error) = read::<serde_json::Value>(response).await else {
-            panic!("{code} is no error");
+            panic!("expected an error for {code}");
         };
         let kube::Error::Api(status) = &error else {
             panic!("{error}");

@@ -1,13 +1,14 @@
-//! The user name that the server has for a client, and what happens to claims when newer credentials have another name.
+//! Tracks the client's authenticated user name, and transfers its claims when a credential refresh
+//! changes that name.
 //!
-//! A claim belongs to the name that the server has for the user. On some clusters that name contains a session, and
-//! changes with each login: on EKS `…:assumed-role/dev/botocore-session-1795262400`. The server cannot tell whether two
-//! sessions belong to one person or to two. But the holder has the credentials of both. So before it uses the newer
-//! credentials, it hands its claims over to the new name with the older ones. Only the owner of a claim can do that, so
-//! no other person gets a right to it.
+//! A claim belongs to a user name. On some clusters the name includes a session and changes with
+//! each login, such as `…:assumed-role/dev/botocore-session-1795262400` on EKS. The server cannot
+//! tell whether two sessions belong to the same user, but the holder has credentials for both. So
+//! before it switches, it uses the old credentials to transfer its claims to the new name. Only the
+//! owner of a claim can do that, so no other user gains access to it.
 //!
-//! One case remains: credentials that were refused before newer ones existed cannot hand anything over.
-//! Tested in `tests/it/sdk/identity.rs`.
+//! Limitation: credentials that were rejected before new ones were obtained cannot transfer
+//! anything. Tested in `tests/it/sdk/identity.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -28,22 +29,22 @@ use crate::data::locked;
 use crate::store::StoreError;
 use sluice_api::{SlotClaim, names};
 
-/// Longest time that newer credentials wait until the claims are handed over.
+/// Maximum time for which the claim transfer may delay the use of new credentials.
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Longest pause between two checks of how long the credentials are valid. It is short because a clock may jump.
+/// Maximum interval between checks of credential expiry. It is short because the clock may jump.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// Shortest such pause, for credentials that are due for renewal.
+/// Minimum interval between those checks, which applies while a refresh is due.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The user name and credentials of a client.
 pub(crate) struct Identity {
-    /// The client's own credentials, unless the caller made the client.
+    /// The authenticating client, or `None` if the caller supplied the kube client.
     door: Option<Arc<Door>>,
     client: Client,
     /// API path of the claims in the client's namespace.
     claims: String,
-    /// Sessions of this client: claims with these sessions are its own.
+    /// This client's sessions, which identify its claims.
     sessions: Mutex<BTreeSet<String>>,
     names: tokio::sync::Mutex<Names>,
 }
@@ -51,13 +52,13 @@ pub(crate) struct Identity {
 #[derive(Default)]
 struct Names {
     now: Option<Named>,
-    /// The previous name. Its credentials may still be valid.
+    /// The previous user, whose credentials may still be valid.
     former: Option<Named>,
 }
 
 #[derive(Clone)]
 struct Named {
-    /// `None` if the caller made the client.
+    /// `None` if the caller supplied the kube client.
     proof: Option<Arc<Proof>>,
     name: String,
 }
@@ -78,13 +79,13 @@ impl Identity {
         identity
     }
 
-    /// Remembers a session of this client, whose claims are its own.
+    /// Records a session, so that its claims are transferred too.
     pub(crate) fn note_session(&self, session: &str) {
         let mut sessions = locked(&self.sessions);
         sessions.insert(session.to_owned());
     }
 
-    /// Renews the credentials in time, even if no request is sent for a long time. Never returns.
+    /// Keeps the credentials fresh, even while no requests are sent. Never returns.
     pub(crate) async fn keep_up<T>(&self) -> T {
         let Some(door) = &self.door else {
             return std::future::pending().await;
@@ -92,12 +93,12 @@ impl Identity {
         loop {
             let due = door.credentials().due_in().unwrap_or(LOOK_EVERY);
             tokio::time::sleep(due.clamp(LOOK_AGAIN, LOOK_EVERY)).await;
-            // A failure is ignored here, because the next request reports it.
+            // Ignore failures; the next request reports them.
             let _ = door.credentials().current().await;
         }
     }
 
-    /// The user name that the server has for the client. The server is asked once for each set of credentials.
+    /// Returns the authenticated user name. Queries the server once per set of credentials.
     pub(crate) async fn name(&self) -> Result<String, StoreError> {
         let proof = match &self.door {
             Some(door) => {
@@ -120,8 +121,8 @@ impl Identity {
         Ok(name)
     }
 
-    /// Hands a claim that still has the former name over to the current one. Returns false if there is no former name,
-    /// or if it may not hand the claim over.
+    /// Transfers a claim from the previous user name to the current one. Returns `false` if there
+    /// is no previous name or the transfer fails.
     pub(crate) async fn take_over(&self, claim: &str) -> bool {
         let (former, now) = {
             let names = self.names.lock().await;
@@ -151,7 +152,7 @@ impl Identity {
         match handed {
             Ok(_) => true,
             Err(error) => {
-                warn!(target: "sluice::client", claim, from = former.name, to, %error, "a claim was not handed over");
+                warn!(target: "sluice::client", claim, from = former.name, to, %error, "failed to transfer claim to the new user name");
                 false
             }
         }
@@ -195,7 +196,7 @@ impl Identity {
         if name == former.name {
             return Ok(());
         }
-        info!(target: "sluice::client", from = former.name, to = name, "newer credentials have another name");
+        info!(target: "sluice::client", from = former.name, to = name, "user name changed after a credential refresh");
         let client = self.client_of(former.proof.as_ref());
         let sessions = sessions.join(",");
         let path = format!(
@@ -223,16 +224,16 @@ impl BeforeRenewal for Identity {
             match tokio::time::timeout(HANDED_OVER_WITHIN, handed).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    warn!(target: "sluice::client", %error, "whose claims are held is not known");
+                    warn!(target: "sluice::client", %error, "failed to determine which claims to transfer to the new user name");
                 }
-                Err(_) => warn!(target: "sluice::client", "claims were not handed over in time"),
+                Err(_) => warn!(target: "sluice::client", "timed out transferring claims to the new user name"),
             }
         }
         .boxed()
     }
 }
 
-/// Whether the server has the same user name for both credentials.
+/// Returns whether both are the same credentials, and so have the same user name.
 fn same(one: Option<&Arc<Proof>>, other: Option<&Arc<Proof>>) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => one.is_same(other),
@@ -247,5 +248,5 @@ async fn ask(client: &Client) -> Result<String, StoreError> {
     let answer: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
     let name = answer["status"]["userInfo"]["username"].as_str();
     let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
-    name.ok_or_else(|| StoreError::Refused("the server does not say who we are".to_owned()))
+    name.ok_or_else(|| StoreError::Refused("the server did not report a user name".to_owned()))
 }

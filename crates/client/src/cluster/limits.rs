@@ -1,4 +1,4 @@
-//! Reads the state of limits and locks from an API server, for the messages of requests that wait for them.
+//! Reads the state of limits and locks from the API server, to explain why a request is waiting.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
@@ -12,10 +12,10 @@ use sluice_core::Level;
 
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 
-/// Most holders that are read from a status for a message.
+/// Maximum number of holders to read from a status.
 const HOLDERS_MAX: usize = 100;
 
-/// Reads the state of a limit or lock, as far as the caller may read it.
+/// Reads the state of a limit or lock, if the caller has permission.
 pub(crate) async fn status(client: &Client, own: &str, wanted: &Wanted) -> LimitStatus {
     let mut status = LimitStatus::of(wanted);
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
@@ -52,13 +52,13 @@ pub(crate) async fn status(client: &Client, own: &str, wanted: &Wanted) -> Limit
     match read {
         Ok(None) => status.missing = true,
         Ok(found) => status.found = found,
-        // The caller may not read the object, so the message says nothing about it.
+        // The object is unreadable (typically permission denied), so leave its state unknown.
         Err(_) => {}
     }
     status
 }
 
-/// Whole slots of a level, as the ledger counts them.
+/// Converts a level to whole slots, rounding as the ledger does.
 fn slots_used(level: &status::Level) -> i64 {
     let parts = |units: i64| u64::try_from(units).unwrap_or(0);
     let level = Level {
@@ -68,11 +68,11 @@ fn slots_used(level: &status::Level) -> i64 {
     i64::try_from(level.slots()).unwrap_or(i64::MAX)
 }
 
-/// Why a limit or lock grants nothing, even if slots are free.
+/// Returns why a limit or lock grants nothing even if slots are free, or an empty string.
 fn idle(mode: Mode, meta: &ObjectMeta) -> &'static str {
     let annotations = meta.annotations.as_ref();
     if annotations.is_some_and(|it| it.contains_key(names::QUARANTINE)) {
-        return "is in quarantine";
+        return "is quarantined";
     }
     match mode {
         Mode::Paused => "is paused",
@@ -80,7 +80,7 @@ fn idle(mode: Mode, meta: &ObjectMeta) -> &'static str {
     }
 }
 
-/// What a status says about the holders. Names in our own namespace are shown without it.
+/// Summarizes a status. Holders in the client's own namespace are displayed without the namespace.
 fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own: &str) -> Found {
     let holder = |lease: &Lease<A>| {
         let kind = match lease.kind {

@@ -1,14 +1,16 @@
-//! The store on an API server. Each call sends one request, and never repeats it.
+//! The [`Store`] implementation for a Kubernetes API server. A request that may have been applied
+//! is never retried.
 //!
-//! Renewals have connections of their own, if this module made the client. Tested against a real server in `tests/it/sdk`.
+//! Renewals use dedicated connections, unless the caller supplied the kube client. Tested against a
+//! real server in `tests/it/sdk`.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `requests`, `apiserver` | one request; what its answer means, also for the controller |
-//! | `identity` | which user the claims belong to |
-//! | `warnings` | logs that a priority is lowered |
-//! | `watch`, `limits` | the watch of claims; the state of limits and locks |
-//! | `connect`, `server_clock` | a connection that repeats nothing by itself, and the server's time, also for the controller |
+//! | `requests`, `apiserver` | single requests and error classification (shared with the controller) |
+//! | `identity` | the user name that owns the claims |
+//! | `warnings` | logs when a priority is lowered |
+//! | `watch`, `limits` | the claim watch; the state of limits and locks |
+//! | `connect`, `server_clock` | connections without retries, and the server's time (shared with the controller) |
 
 pub mod apiserver;
 pub(crate) mod connect;
@@ -47,7 +49,7 @@ use requests::{call, meaning};
 pub use server_clock::ServerClock;
 use warnings::PriorityWarnings;
 
-/// Claims on an API server.
+/// A store that keeps claims on a Kubernetes API server.
 ///
 /// ```
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -63,7 +65,7 @@ pub struct Cluster {
     client: Client,
     renewals: Client,
     namespace: String,
-    /// Address of the server, unless the caller made the client.
+    /// The server's address, or `None` if the caller supplied the kube client.
     server: Option<String>,
     /// API path of the claims.
     claims: String,
@@ -72,8 +74,10 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects. The client does not retry by itself, and renewals have connections of their own. The connections
-    /// belong to the runtime in which this is called. If a credential plugin has not run yet, this waits for it.
+    /// Connects without automatic retries, with dedicated connections for renewals.
+    ///
+    /// The connections are bound to the current runtime. Blocks if a credential plugin has not run
+    /// yet.
     pub fn connect(config: Config, namespace: Option<String>) -> Result<Self, ConnectError> {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
@@ -86,7 +90,7 @@ impl Cluster {
         })
     }
 
-    /// Uses a client that the caller has made, also for renewals.
+    /// Wraps an existing kube client, which is also used for renewals.
     pub fn of(client: Client, namespace: Option<String>) -> Self {
         let namespace = namespace.unwrap_or_else(|| client.default_namespace().to_owned());
         Self::new(client.clone(), client, namespace, None)
@@ -131,7 +135,7 @@ impl Cluster {
         created.await.map_err(|error| meaning(error, true))
     }
 
-    /// Creates the limit or lock with this key. `made` builds the object from its name.
+    /// Creates the limit or lock with this key. `build` constructs the object from its name.
     async fn create_for<K>(&self, key: &str, made: impl FnOnce(&str) -> K) -> Result<(), StoreError>
     where
         K: kube::Resource<DynamicType = ()> + Serialize + Send + Sync,
@@ -146,7 +150,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Changes a claim, if it is still this one and, where `last` is given, its last renewal has that number.
+    /// Patches a claim, provided that its UID and session match and its renewal number equals
+    /// `last`, if given.
     async fn change(
         &self,
         client: &Client,
@@ -210,7 +215,7 @@ impl Store for Cluster {
             && let Ok(user) = self.identity.name().await
             && user != claim.spec.user
         {
-            // Newer credentials with another user name arrived after the claim's spec was written.
+            // A credential refresh changed the user name after the spec was built.
             body["spec"]["user"] = json!(user);
             created = self.post(&body, claim.spec.priority).await;
         }
@@ -257,8 +262,8 @@ impl Store for Cluster {
     }
 
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
-        // The test of the version covers everything that was read: the session, the renewal number, and that the claim
-        // was not released.
+        // The resource version precondition covers everything that was read: the session, the
+        // renewal number and the release flag.
         let body = json!({
             "metadata": {
                 "uid": swap.at.uid,
@@ -339,12 +344,12 @@ fn renewing(seq: i64, copies: Option<i32>) -> Vec<Value> {
     changes
 }
 
-/// The change that releases a claim.
+/// Returns the patch operation that releases a claim.
 fn releasing() -> Vec<Value> {
     vec![json!({"op": "add", "path": "/spec/release", "value": true})]
 }
 
-/// A renewal with this number. Its time is only for people to read.
+/// Builds a renewal with this sequence number. The timestamp is informational.
 fn renewal(seq: i64) -> Value {
     let renewal = claim::Renewal {
         seq,

@@ -1,4 +1,4 @@
-//! Sends one request to the API server, and says what its answer means. [`meaning`] alone decides that. Tested below.
+//! Sends single API server requests and maps their failures to [`StoreError`].
 
 use http::Method;
 use kube::Client;
@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::apiserver::{self, Outcome};
 use crate::store::StoreError;
 
-/// Sends one request, and says what its answer means.
+/// Sends one request, and maps a failure with [`store_error`].
 pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
     client: &Client,
     method: Method,
@@ -21,7 +21,7 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
     answer.map_err(|error| meaning(error, creates))
 }
 
-/// What an error means for the request that caused it. `creates`: the request was to create an object.
+/// Maps a kube error to a [`StoreError`]. `creates` is set if the request was a create.
 pub(super) fn meaning(error: kube::Error, creates: bool) -> StoreError {
     let pause = match &error {
         kube::Error::Api(status) => apiserver::retry_after(status),

@@ -1,12 +1,14 @@
-//! The API server's clock, read from its answers.
+//! Estimates the API server's clock from the `Date` header of its responses.
 //!
-//! Tokens start at the server's time in microseconds. So they grow when a limit is deleted and created again, whatever
-//! this machine's clock says. The `Date` header has whole seconds, and is as old as the answer took, so the reading is
-//! a lower bound. Between answers it moves forward with this process's monotonic clock.
+//! Tokens start at the server's time in microseconds, so they keep increasing when a limit is
+//! deleted and recreated, regardless of the local clock. `Date` has whole seconds and is stale by
+//! the response latency, so the estimate is a lower bound. Between responses it advances with the
+//! local monotonic clock.
 //!
-//! One of several API servers, or a proxy, may have a wrong clock. So a first time is believed when two answers in a
-//! row agree on it. A time that differs from the reading by more than [`STEP`] is believed only when all answers have
-//! agreed on it for [`STEP_LASTS`]. So the reading can also go back.
+//! One of several API servers, or a proxy, may have a wrong clock. The first estimate therefore
+//! requires two consecutive responses that agree. A time that differs from the estimate by more
+//! than [`TOLERANCE`] is accepted only after all responses have agreed on it for
+//! [`STEP_CONFIRMATION`]. The estimate can therefore move backwards.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,19 +18,20 @@ use k8s_openapi::jiff;
 
 use crate::data::locked;
 
-/// How far apart two times may be and still agree. Slow answers are old.
+/// Maximum difference between two readings that agree. It allows for slow responses.
 const STEP: Duration = Duration::from_secs(20);
-/// After this many answers that do not agree, the last one is believed: some time is better than none.
+/// After this many conflicting responses the latest is accepted, because any estimate is better
+/// than none.
 const ANSWERS_MAX: u32 = 8;
-/// How long all answers must agree on another time before it is believed.
+/// How long all responses must agree on a different time before it is accepted.
 const STEP_LASTS: Duration = Duration::from_secs(10);
 
-/// A shared reading of the server's clock.
+/// A shared estimate of the API server's clock.
 ///
 /// ```
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let (client, clock) = sluice::client::connect().await?;
-/// client.apiserver_version().await?;      // any answer tells the time
+/// client.apiserver_version().await?;      // every response carries the time
 /// assert!(clock.micros() > 0);
 /// # Ok(())
 /// # }
@@ -38,11 +41,11 @@ pub struct ServerClock(Arc<Mutex<State>>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
-    /// The time that is believed.
+    /// The accepted estimate.
     reading: Option<Reading>,
-    /// Another time that answers tell, and since when they have agreed on it.
+    /// A competing estimate, and since when responses have agreed on it.
     other: Option<(Reading, Instant)>,
-    /// Answers in a row that did not agree with the one before.
+    /// Number of consecutive responses that disagreed with their predecessor.
     disputed: u32,
 }
 
@@ -59,8 +62,8 @@ impl Reading {
         self.micros.saturating_add(passed)
     }
 
-    /// Merges two readings that agree, apart from how long answers take. Keeps the later time, because an answer is
-    /// never early.
+    /// Merges two readings if they agree within [`TOLERANCE`]. Keeps the later time, because a
+    /// response is never early.
     fn merged(self, news: Self) -> Option<Self> {
         let expected = self.at(news.at);
         let apart = Duration::from_micros(expected.abs_diff(news.micros));
@@ -103,14 +106,15 @@ impl State {
 }
 
 impl ServerClock {
-    /// Microseconds since 1970, for people to read; 0 until the server has answered once.
+    /// Returns microseconds since the Unix epoch, for display; 0 until the first response.
     pub fn micros(&self) -> u64 {
         let state = self.state();
         let told = state.reading.or(state.other.map(|(other, _)| other));
         told.map_or(0, |it| it.at(Instant::now()))
     }
 
-    /// Microseconds since 1970, for tokens; 0 until two answers in a row have agreed.
+    /// Returns microseconds since the Unix epoch, for tokens; 0 until two consecutive responses
+    /// have agreed.
     #[doc(hidden)]
     pub fn agreed_micros(&self) -> u64 {
         self.state().reading.map_or(0, |it| it.at(Instant::now()))
@@ -120,7 +124,7 @@ impl ServerClock {
         *locked(&self.0)
     }
 
-    /// Notes the `Date` header of an answer.
+    /// Records the `Date` header of a response.
     pub(crate) fn hear(&self, headers: &HeaderMap) {
         let text = headers
             .get(http::header::DATE)
@@ -131,8 +135,8 @@ impl ServerClock {
         self.hear_at(micros, Instant::now());
     }
 
-    /// Notes a time that the server told at this moment, in microseconds since 1970. Returns the agreed time, or 0 if
-    /// there is none.
+    /// Records a server time, in microseconds since the Unix epoch, that was received at `at`.
+    /// Returns the agreed time, or 0 if there is none.
     #[doc(hidden)]
     pub fn hear_at(&self, micros: u64, at: Instant) -> u64 {
         let mut state = locked(&self.0);
@@ -141,7 +145,7 @@ impl ServerClock {
     }
 }
 
-/// Reads an HTTP date (RFC 9110), in microseconds since 1970.
+/// Parses an HTTP date (RFC 9110) into microseconds since the Unix epoch.
 fn parse(text: &str) -> Option<u64> {
     let time = jiff::fmt::rfc2822::parse(text).ok()?;
     u64::try_from(time.timestamp().as_microsecond()).ok()
@@ -156,8 +160,8 @@ mod tests {
     const NOON: u64 = 1_795_262_400 * SECOND;
     const TWO_HOURS: u64 = 7_200 * SECOND;
 
-    /// Notes each time in `told` (seconds since the start, microseconds ahead of the true time). Returns how far ahead
-    /// of the true time the reading is then.
+    /// Records each sample (seconds since the start, skew in microseconds), and returns the skew of
+    /// the final estimate.
     fn ahead(told: &[(u64, u64)]) -> u64 {
         let start = Instant::now();
         let mut state = State::default();

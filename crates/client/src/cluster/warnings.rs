@@ -8,7 +8,7 @@ use http::header::WARNING;
 
 use crate::data::locked;
 
-/// The maximum number of priorities that are remembered. Further ones are not logged.
+/// Maximum number of distinct priorities to log a warning for.
 const PRIORITIES_MAX: usize = 16;
 
 /// The priorities for which a warning was logged.
@@ -16,7 +16,7 @@ const PRIORITIES_MAX: usize = 16;
 pub(super) struct PriorityWarnings(Mutex<BTreeSet<i32>>);
 
 impl PriorityWarnings {
-    /// Logs the warnings in the response to a created claim, once for each raised priority.
+    /// Logs the warnings in the response to a claim creation, once per positive priority.
     pub(super) fn log(&self, priority: Option<i32>, response: &HeaderMap) {
         let raised = priority.filter(|it| *it > 0 && response.contains_key(WARNING));
         let Some(priority) = raised else { return };

@@ -1,8 +1,8 @@
-//! Watches a session's claims on an API server: lists them, then watches from there on, without an end.
+//! List-and-watch loop for the claims of one session.
 //!
-//! If the server has forgotten the version to continue from, the claims are listed again, and those that are missing are
-//! reported as gone. If only the connection ended, the watch continues. The watcher of `kube-runtime` is not used,
-//! because the SDK should not compile a library for controllers.
+//! If the resource version has expired, the claims are relisted and the missing ones are reported
+//! as gone. If only the connection was closed, the watch resumes. The `kube-runtime` watcher is not
+//! used, so that the SDK does not depend on a controller library.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,17 +17,17 @@ use crate::data::Backoff;
 use crate::store::Watched;
 use sluice_api::SlotClaim;
 
-/// How long the server keeps one watch, in seconds.
+/// Server-side timeout of one watch request, in seconds.
 const WATCH_SECONDS: u32 = 240;
-/// A connection that is silent for this long, without even a bookmark, counts as dead.
+/// A connection that delivers nothing for this long, not even a bookmark, is considered dead.
 const SILENCE_MAX: Duration = Duration::from_secs(270);
-/// Longest time for a list, or for the start of a watch.
+/// Timeout for a list, and for starting a watch.
 const BEGIN_MAX: Duration = Duration::from_secs(15);
-/// First pause after a failure.
+/// Initial backoff after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-/// Longest pause after a failure.
+/// Maximum backoff after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Status code of a server that has forgotten a version.
+/// HTTP status code for an expired resource version.
 const GONE: u16 = 410;
 
 type Events = BoxStream<'static, kube::Result<WatchEvent<SlotClaim>>>;
@@ -35,16 +35,16 @@ type Events = BoxStream<'static, kube::Result<WatchEvent<SlotClaim>>>;
 struct Watch {
     claims: Api<SlotClaim>,
     labels: String,
-    /// The version up to which all changes were reported. Without one, the claims are listed.
+    /// The resource version to resume from. `None` triggers a relist.
     from: Option<String>,
     events: Option<Events>,
-    /// Name and UID of each claim that was reported and is not gone.
+    /// Name and UID of each claim that has been reported and still exists.
     known: BTreeMap<String, String>,
     ready: VecDeque<Watched>,
     backoff: Backoff,
 }
 
-/// Reports all claims with these labels, and every change to them.
+/// Streams all claims with these labels, then every change to them.
 pub(crate) fn watch(claims: Api<SlotClaim>, labels: String) -> BoxStream<'static, Watched> {
     let watch = Watch {
         claims,
@@ -93,7 +93,7 @@ impl Watch {
     async fn list(&mut self) -> Result<(), String> {
         let params = ListParams::default().labels(&self.labels);
         let listed = timeout(BEGIN_MAX, self.claims.list(&params)).await;
-        let listed = listed.map_err(|_| "the list was not answered".to_owned())?;
+        let listed = listed.map_err(|_| "the list request timed out".to_owned())?;
         let listed = listed.map_err(|error| error.to_string())?;
         self.from = listed.metadata.resource_version;
         let mut missing = std::mem::take(&mut self.known);
@@ -118,7 +118,7 @@ impl Watch {
             .labels(&self.labels)
             .timeout(WATCH_SECONDS);
         let begun = timeout(BEGIN_MAX, self.claims.watch(&params, from)).await;
-        match begun.map_err(|_| "the watch was not answered".to_owned())? {
+        match begun.map_err(|_| "the watch request timed out".to_owned())? {
             Ok(events) => {
                 self.events = Some(events.boxed());
                 Ok(())
@@ -129,7 +129,7 @@ impl Watch {
 
     fn take(&mut self, event: Option<kube::Result<WatchEvent<SlotClaim>>>) -> Result<(), String> {
         let (claim, gone) = match event {
-            // The watch has ended, or the server was silent: continue from the same version.
+            // The watch ended or went silent: resume from the same version.
             None => {
                 self.events = None;
                 return Ok(());

@@ -10,7 +10,7 @@ use sluice_api::status::LockMode;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, Span, Wants};
 use sluice_core::{ClaimPhase, ClaimView, Reuse, ReusePurpose, RevokeReason, Terms};
 
-/// The fields that only claims have, and pods do not.
+/// Converts the fields that are specific to claims.
 pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Name) -> ClaimView {
     ClaimView {
         phase: match status.phase {
@@ -39,7 +39,8 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
         }),
         takeover: spec.takeover,
         reuse: (spec.reusable && !is_taken(spec)).then(|| Reuse {
-            // The same session in another namespace, where it may have been copied, is another program.
+            // A session may be copied into another namespace, where it counts as a different
+            // client.
             program: format!("{namespace}/{}", spec.session).into(),
             purpose: match spec.kind {
                 ClaimKind::Concurrency => ReusePurpose::Hold,
@@ -55,7 +56,8 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
     }
 }
 
-/// What each of `copies` acquisitions is granted, as the status of a claim has it.
+/// Converts a lease to its form in a claim's status, with the slots divided among `copies`
+/// acquisitions.
 pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
     let each = |slots: u32| slots.checked_div(copies).unwrap_or(slots);
     let (slots, rate, mode) = match lease.amount {
@@ -79,17 +81,17 @@ pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
     }
 }
 
-/// Converts seconds of the API. A negative number becomes zero.
+/// Converts API seconds to a [`Span`], clamping negative values to zero.
 pub fn seconds(seconds: i32) -> Span {
     Span::seconds(u64::try_from(seconds).unwrap_or(0))
 }
 
-/// What a claim of this namespace asks for, or why that cannot be read.
+/// Parses and validates the request of a claim in `namespace`.
 pub fn claim_wants(spec: &SlotClaimSpec, namespace: &Name) -> Result<Wants, String> {
     Ok(wants_of(spec, claim_mentions(spec, namespace)?))
 }
 
-/// What a claim asks for, with the limits and locks that `claim_mentions` has returned.
+/// Builds a claim's request from its spec and the result of `claim_mentions`.
 pub fn wants_of(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> Wants {
     Wants {
         mentions,
@@ -101,14 +103,18 @@ pub fn wants_of(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> Wants {
     }
 }
 
-/// The limits and locks that a claim of this namespace names, or why they cannot be read. They depend only on the claim's
-/// slots, locks and kind.
+/// Parses the limits and locks of a claim in `namespace`. Of the spec, only the slots, locks and
+/// kind affect the result.
 pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Mention]>, String> {
     let rate = is_taken(spec);
     let mut mentions = Vec::with_capacity(spec.slots.len().saturating_add(spec.locks.len()));
     for entry in &spec.slots {
-        let slots = u32::try_from(entry.slots)
-            .map_err(|_| format!("spec.slots: limit {} asks for {}", entry.limit, entry.slots))?;
+        let slots = u32::try_from(entry.slots).map_err(|_| {
+            format!(
+                "spec.slots: limit {} has an invalid number of slots: {}",
+                entry.limit, entry.slots
+            )
+        })?;
         let key = qualified("spec.slots", &entry.limit)?;
         let name = match &entry.worker {
             Some(worker) => key
@@ -147,8 +153,8 @@ pub fn claim_mentions(spec: &SlotClaimSpec, namespace: &Name) -> Result<Arc<[Men
     Ok(mentions.into())
 }
 
-/// Whether the claim only takes slots from rate limits, and holds nothing. A reusable claim of one limit holds a part of
-/// its rate instead. A request that names several limits has no such part.
+/// Returns whether the claim only consumes slots of rate limits and holds nothing. A reusable claim
+/// for a single limit holds an allotment of its rate instead; a claim for several limits cannot.
 fn is_taken(spec: &SlotClaimSpec) -> bool {
     spec.kind == ClaimKind::RateLimit && (!spec.reusable || spec.slots.len() != 1)
 }

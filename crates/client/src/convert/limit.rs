@@ -11,7 +11,7 @@ use sluice_core::{
     Requirement, Sharing, Span,
 };
 
-/// The ledger's spec of a limit, or what is wrong with it.
+/// Validates the spec of a limit and converts it to the ledger's spec.
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let family = spec.per_worker.map(|per_worker| {
         let overrides = per_worker.overrides.into_iter().map(|(worker, slots)| {
@@ -49,7 +49,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     })
 }
 
-/// The ledger's spec of a lock, or what is wrong with it.
+/// Validates the spec of a lock and converts it to the ledger's spec.
 pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
     Ok(LimitSpec {
         capacity: LOCK_UNITS,
@@ -85,7 +85,7 @@ pub fn decay(decay: ApiDecay) -> Result<Decay, String> {
     Ok(Decay { slots, period })
 }
 
-/// Converts a decay of the ledger back to that of the API.
+/// Converts a ledger decay back to its API form.
 pub fn api_decay(decay: Decay) -> ApiDecay {
     ApiDecay {
         slots: i32::try_from(decay.slots).unwrap_or(i32::MAX),
@@ -158,7 +158,7 @@ fn requirements(selector: LabelSelector) -> Result<Vec<Requirement>, String> {
             "DoesNotExist" => Operator::DoesNotExist,
             other => {
                 return Err(format!(
-                    "spec.allowedNamespaces.selector has operator {other:?}"
+                    "spec.allowedNamespaces.selector has unsupported operator {other:?}"
                 ));
             }
         };

@@ -1,7 +1,7 @@
-//! Converts the API's specs to the ledger's plain data, for the operator and embedded clients.
+//! Converts API specs to the ledger's plain data, for the operator and for embedded clients.
 //!
-//! No I/O and no panics: a value that cannot be understood becomes an error message. Decides nothing. Tested by the round
-//! trips of `controller/translate`, which reads whole objects, and by what embedded clients do.
+//! No I/O and no panics: an invalid value becomes an error message. Covered by the round-trip tests
+//! of `controller/translate` and by the tests of embedded clients.
 
 mod claim;
 mod limit;

@@ -1,14 +1,14 @@
-//! What is wrong with a kubeconfig, or with credentials.
+//! Kubeconfig and credential errors.
 
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Most names that an error lists.
+/// Maximum number of context names listed in an error.
 const NAMES_TOLD: usize = 10;
 
-/// Why a kubeconfig cannot be used.
+/// An error loading a kubeconfig.
 ///
 /// ```no_run
 /// # async fn example() {
@@ -23,63 +23,63 @@ const NAMES_TOLD: usize = 10;
 #[non_exhaustive]
 pub enum KubeconfigError {
     /// A file cannot be read.
-    #[error("kubeconfig {} cannot be read: {source}", .path.display())]
+    #[error("failed to read kubeconfig {}: {source}", .path.display())]
     Unreadable {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file is no kubeconfig.
-    #[error("kubeconfig {} is damaged: {why}", .path.display())]
+    /// A file is not a valid kubeconfig.
+    #[error("kubeconfig {} is invalid: {why}", .path.display())]
     Damaged {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
-    /// `KUBECONFIG` names files, and none of them exists.
-    #[error("no file of KUBECONFIG exists ({0}): correct or unset it")]
+    /// None of the files in `KUBECONFIG` exist.
+    #[error("none of the files in KUBECONFIG exist ({0}); correct or unset the variable")]
     Missing(String),
-    /// No context is chosen.
+    /// No context is selected.
     #[error(
-        "the kubeconfig has no current context: `kubectl config use-context NAME` sets one{}", told(.known)
+        "the kubeconfig has no current context; set one with `kubectl config use-context NAME`{}", list_contexts(.known)
     )]
     NoContext {
-        /// The contexts that exist.
+        /// The available contexts.
         known: Vec<String>,
     },
-    /// There is no context of this name.
-    #[error("context {name} is not in the kubeconfig{}", told(.known))]
+    /// The requested context does not exist.
+    #[error("context {name} is not in the kubeconfig{}", list_contexts(.known))]
     UnknownContext {
-        /// The name.
+        /// The requested context.
         name: String,
-        /// The contexts that exist.
+        /// The available contexts.
         known: Vec<String>,
     },
-    /// The context, its cluster or its user cannot be used.
-    #[error("context {context} of the kubeconfig cannot be used: {why}")]
+    /// The context, its cluster or its user is invalid.
+    #[error("invalid kubeconfig context {context}: {why}")]
     Unusable {
-        /// Which context.
+        /// The name of the context.
         context: String,
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
 }
 
-fn told(known: &[String]) -> String {
+fn list_contexts(known: &[String]) -> String {
     let more = match known.len().checked_sub(NAMES_TOLD) {
         Some(more) if more > 0 => format!(" and {more} more"),
         _ => String::new(),
     };
     let names: Vec<&str> = known.iter().take(NAMES_TOLD).map(String::as_str).collect();
     match names.is_empty() {
-        true => "; it has no contexts".to_owned(),
-        false => format!("; there are {}{more}", names.join(", ")),
+        true => "; no contexts are defined".to_owned(),
+        false => format!("; available contexts: {}{more}", names.join(", ")),
     }
 }
 
-/// Why there are no credentials.
+/// An error obtaining credentials.
 ///
 /// ```no_run
 /// # async fn example() {
@@ -91,7 +91,7 @@ fn told(known: &[String]) -> String {
 /// # }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("no credentials: {0}")]
+#[error("failed to obtain credentials: {0}")]
 pub struct CredentialsError(Arc<dyn Error + Send + Sync>);
 
 impl CredentialsError {

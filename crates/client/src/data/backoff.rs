@@ -1,11 +1,12 @@
-//! Pauses between tries. Each is twice as long as the one before, up to a maximum, with random jitter so that many
-//! processes do not try at the same moment.
+//! Exponential backoff with jitter, which keeps processes from retrying in lockstep.
 //!
-//! Everything that talks to a server uses it. The ledger has a back-off of its own, because it uses no random numbers.
+//! Used by everything that talks to a server. The ledger has a separate backoff, because it must be
+//! deterministic.
 
 use std::time::Duration;
 
-/// The pauses after consecutive failures. After a success, the caller starts again with a new `Backoff`.
+/// The sequence of delays after consecutive failures. After a success, start over with a new
+/// `Backoff`.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     longest: Duration,
@@ -13,7 +14,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Starts with a pause of `first`, and doubles it up to `longest`.
+    /// Creates a backoff that starts at `first` and doubles up to `longest`.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self {
             longest,
@@ -21,7 +22,8 @@ impl Backoff {
         }
     }
 
-    /// Returns the next pause: the current length times 0.5 to 1.5. `roll` is a random number from 0 to 1.
+    /// Returns the next delay, scaled by a factor of 0.5 to 1.5. `roll` is a random number from 0
+    /// to 1.
     pub fn pause(&mut self, roll: f64) -> Duration {
         let pause = self.next.mul_f64(0.5 + roll.clamp(0.0, 1.0));
         self.next = self.next.saturating_mul(2).min(self.longest);

@@ -1,14 +1,14 @@
-//! What a holder may assume about its slots, and how it can lose them.
+//! The state of a holder's lease, and the ways in which it can be lost.
 
 use std::fmt;
 
-/// What a holder may assume about its slots.
+/// The state of a lease, as far as its holder knows.
 ///
 /// ```
 /// # use sluice::client::{Client, Wait as _};
 /// # let slots = Client::embedded([("matlab", 2)])?.concurrency("matlab").acquire().wait()?;
 /// if slots.state() == sluice::client::Belief::Suspect {
-///     println!("starts nothing new");
+///     println!("not starting new work");
 /// }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -16,20 +16,20 @@ use std::fmt;
 pub enum Belief {
     /// The slots are held.
     Held,
-    /// The slots are held, but renewals fail: start nothing new.
+    /// The slots are held, but renewals are failing. Do not start new work.
     Suspect,
-    /// The slots are lost for good.
+    /// The slots are permanently lost.
     Lost,
 }
 
-/// How slots were lost.
+/// The reason why slots were lost.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
 /// # let slots = client.concurrency("matlab").acquire().await?;
-/// client.close(std::time::Duration::ZERO).await;      // waits for no guard
+/// client.close(std::time::Duration::ZERO).await;      // does not wait for guards
 /// assert_eq!(slots.lost().await, sluice::client::Loss::Closed);
 /// # Ok(())
 /// # }
@@ -37,18 +37,18 @@ pub enum Belief {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Loss {
-    /// No renewal was acknowledged within the duration of the lease. For a claim that lives as long as a pod: no read
-    /// of the claim was answered within that time.
+    /// No renewal was acknowledged within the lease duration. For a pod-bound claim: no read of the
+    /// claim got a response within that time.
     Expired,
-    /// The controller took the slots away. The text gives its reason.
+    /// The controller revoked the slots, for the given reason.
     Revoked(String),
-    /// Another process, or a later acquisition in this process, has taken the claim over by its id.
+    /// Another process, or a later acquisition in this process, took over the claim by its id.
     Adopted,
     /// The claim was deleted.
     Gone,
-    /// Another process has released the claim.
+    /// Another process released the claim.
     ReleasedByAnother,
-    /// The client was closed, or the scope that the slots belonged to has ended.
+    /// The client was closed, or the scope that owned the slots ended.
     Closed,
 }
 
@@ -56,15 +56,15 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Expired => {
-                f.write_str("no renewal or look was answered in time, the lease has run out")
+                f.write_str("lease expired: no renewal or read of the claim got a response in time")
             }
-            Self::Revoked(why) => write!(f, "the controller took it away: {why}"),
+            Self::Revoked(why) => write!(f, "revoked by the controller: {why}"),
             Self::Adopted => {
-                f.write_str("its claim was taken over by another acquisition of the same id")
+                f.write_str("the claim was taken over by another acquisition with the same id")
             }
-            Self::Gone => f.write_str("its claim was deleted"),
-            Self::ReleasedByAnother => f.write_str("another process released its claim"),
-            Self::Closed => f.write_str("its client was closed or its scope has ended"),
+            Self::Gone => f.write_str("the claim was deleted"),
+            Self::ReleasedByAnother => f.write_str("another process released the claim"),
+            Self::Closed => f.write_str("the client was closed or the scope has ended"),
         }
     }
 }

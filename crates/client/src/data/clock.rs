@@ -1,9 +1,9 @@
-//! Measures how much time has passed, with two clocks: a holder counts the longer of the two times.
+//! Measures elapsed time conservatively, using both a monotonic clock and the wall clock.
 //!
-//! A monotonic clock may stand still while a machine is suspended (Linux has one that does not, `CLOCK_BOOTTIME`), and
-//! a wall clock may be set back. A holder that counted the shorter time could keep working after its lease has expired.
-//! A process that waits until a former holder must have stopped counts the shorter time, for the same reason. Tests use
-//! a clock of their own.
+//! A monotonic clock may stop while the machine is suspended (Linux's `CLOCK_BOOTTIME` does not),
+//! and the wall clock may be set back. A holder therefore uses the longer of the two intervals, so
+//! that it never works past the expiry of its lease. A process that waits for a previous holder to
+//! stop uses the shorter one. Tests supply their own clock.
 
 use std::fmt::Debug;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,21 +11,21 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// One reading of both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// Time since some earlier moment. It never goes back. On systems without a clock that runs during a suspend, it
-    /// stands still then.
+    /// Time since an arbitrary origin. Never decreases, but on some systems does not advance during
+    /// a suspend.
     pub monotonic: Duration,
-    /// Time since 1970. People and programs may set this clock.
+    /// Time since the Unix epoch. This clock can be adjusted.
     pub wall: Duration,
 }
 
 impl Stamp {
-    /// The longest time that can have passed since an earlier reading.
+    /// Returns an upper bound on the time elapsed since `earlier`.
     pub fn at_most_since(self, earlier: Self) -> Duration {
         let (monotonic, wall) = self.both_since(earlier);
         monotonic.max(wall)
     }
 
-    /// The shortest time that can have passed since an earlier reading.
+    /// Returns a lower bound on the time elapsed since `earlier`.
     pub fn at_least_since(self, earlier: Self) -> Duration {
         let (monotonic, wall) = self.both_since(earlier);
         monotonic.min(wall)
@@ -45,18 +45,18 @@ pub trait Clock: Debug + Send + Sync + 'static {
     fn now(&self) -> Stamp;
 }
 
-/// The clocks of this machine.
+/// The system's clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemClock(Started);
 
-/// The moment that the monotonic clock counts from. Linux needs none, because it counts from the start of the machine.
+/// The origin of the monotonic clock. Linux needs none, because it counts from boot.
 #[cfg(target_os = "linux")]
 type Started = ();
 #[cfg(not(target_os = "linux"))]
 type Started = std::time::Instant;
 
 impl SystemClock {
-    /// Time since the machine was started, including suspends.
+    /// Returns the time since boot, including suspends.
     #[cfg(target_os = "linux")]
     fn monotonic(self) -> Duration {
         use rustix::time::{ClockId, clock_gettime};
@@ -66,7 +66,7 @@ impl SystemClock {
         Duration::new(seconds, nanoseconds)
     }
 
-    /// Time since this clock was created.
+    /// Returns the time since this clock was created.
     #[cfg(not(target_os = "linux"))]
     fn monotonic(self) -> Duration {
         self.0.elapsed()
@@ -94,7 +94,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// Sleeps for this time. Without a time, it never ends.
+/// Sleeps for `time`, or forever if it is `None`.
 pub(crate) async fn sleep(time: Option<Duration>) {
     match time {
         Some(time) => tokio::time::sleep(time).await,

@@ -1,4 +1,4 @@
-//! Why there is no connection.
+//! Connection errors.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use super::WouldDeadlock;
 #[cfg(feature = "cluster")]
 use super::{CredentialsError, KubeconfigError};
 
-/// Why no connection could be made.
+/// An error connecting a client.
 ///
 /// ```
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,29 +22,29 @@ use super::{CredentialsError, KubeconfigError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// Neither a kubeconfig nor the environment of a pod was found.
+    /// Neither a kubeconfig nor an in-cluster configuration was found.
     #[cfg(feature = "cluster")]
     #[error("no API server is configured: set KUBECONFIG, or run inside a cluster ({0})")]
     NoConfiguration(#[from] kube::config::InferConfigError),
-    /// The kubeconfig cannot be used.
+    /// The kubeconfig is unreadable or invalid.
     #[cfg(feature = "cluster")]
     #[error(transparent)]
     Kubeconfig(#[from] KubeconfigError),
-    /// The credentials of the user could not be obtained.
+    /// The user's credentials could not be obtained.
     #[cfg(feature = "cluster")]
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The configuration is not usable.
+    /// No client could be built from the configuration.
     #[cfg(feature = "cluster")]
-    #[error("the configured API server cannot be used: {0}")]
+    #[error("failed to create a client for the configured API server: {0}")]
     Unusable(#[from] kube::Error),
-    /// The thread that does the I/O could not be started.
-    #[error("the client's thread could not be started: {0}")]
+    /// The I/O thread could not be started.
+    #[error("failed to start the client's I/O thread: {0}")]
     NoThread(io::Error),
-    /// The builder was given nothing to connect to.
-    #[error("nothing to connect to: give the builder a configuration, a client or a store")]
+    /// The builder has no configuration, kube client or store.
+    #[error("nothing to connect to: pass a configuration, a client or a store to the builder")]
     NothingGiven,
-    /// The thread that does the client's I/O may not wait for the client.
+    /// A blocking wait was attempted on a client's I/O thread.
     #[error(transparent)]
     WouldDeadlock(#[from] WouldDeadlock),
 }

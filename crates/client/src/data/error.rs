@@ -1,15 +1,14 @@
-//! The errors of the SDK: why there is no connection, why slots were not acquired or not released, and why a body did
-//! not finish.
+//! Errors from acquiring slots, releasing them and running a body.
 //!
-//! A message says what was asked for and why that failed: how much of which limit is held, and by whom if that may be
-//! read. If a person can do something about it, the message says what.
+//! A message names the request and the cause, including the usage and holders of each limit if they
+//! are readable. If the user can fix the problem, the message explains how.
 
 use std::io;
 use std::time::Duration;
 
 use super::Loss;
 
-/// This thread does the I/O of a client, so it would wait for itself.
+/// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
 ///
 /// ```
 /// use sluice::client::{AcquireError, Client, Wait as _};
@@ -23,12 +22,12 @@ use super::Loss;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this thread does the I/O of a client and would wait for itself: await the future, or wait on another thread"
+    "cannot block on a client's I/O thread, which would wait for itself; await the future, or wait on another thread"
 )]
 #[non_exhaustive]
 pub struct WouldDeadlock;
 
-/// Why slots were not acquired.
+/// An error acquiring slots.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -51,64 +50,67 @@ pub enum AcquireError {
     /// The request was not granted in time.
     #[error("{request} was not granted within {}: {detail}", seconds(*.waited))]
     Timeout {
-        /// What was asked for.
+        /// A summary of the request.
         request: String,
-        /// For how long the request waited.
+        /// How long the request waited.
         waited: Duration,
-        /// What blocked the request.
+        /// A description of what blocked the request.
         detail: String,
     },
     /// A limit or lock does not exist.
     #[error("{request}: {detail}")]
     Missing {
-        /// What was asked for.
+        /// A summary of the request.
         request: String,
-        /// What does not exist.
+        /// A description of the missing object.
         detail: String,
     },
-    /// The controller can never grant the request as it is.
+    /// The controller can never grant this request.
     #[error("{request} was denied ({reason}): {detail}")]
     Denied {
-        /// What was asked for.
+        /// A summary of the request.
         request: String,
-        /// The controller's reason, in one word.
+        /// The controller's CamelCase reason.
         reason: String,
-        /// What blocks the request.
+        /// The controller's message.
         detail: String,
     },
-    /// The request is not valid.
+    /// The request is invalid.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// A claim with this id exists, and it is another request or belongs to another user.
-    #[error("claim {id} belongs to another request: {detail}; use another id, or ask for the same")]
+    /// A claim with this id already exists for a different request or user.
+    #[error(
+        "claim {id} belongs to another request: {detail}; use a different id, or repeat the original request"
+    )]
     IdConflict {
-        /// The id.
+        /// The conflicting id.
         id: String,
-        /// What differs.
+        /// How the existing claim differs.
         detail: String,
     },
-    /// The server does not allow this user to do it.
-    #[error("the API server does not allow it: {0}")]
+    /// The user is not authenticated or does not have permission.
+    #[error("permission denied: {0}")]
     Forbidden(String),
-    /// The server or the controller could not be reached, or did not answer in time.
-    #[error("not acquired: {0}")]
+    /// The server or the controller was unreachable, or did not respond in time.
+    #[error("failed to acquire: {0}")]
     Unavailable(String),
     /// The caller's [`CancellationToken`](crate::CancellationToken) was cancelled.
-    #[error("{request}: cancelled while it waited")]
+    #[error("{request}: cancelled while waiting")]
     Cancelled {
-        /// What was asked for.
+        /// A summary of the request.
         request: String,
     },
     /// The client was closed.
-    #[error("the client is closed: it acquires nothing any more")]
+    #[error("the client is closed")]
     Closed,
-    /// The thread that does the client's I/O may not wait for the client.
+    /// A blocking wait was attempted on a client's I/O thread.
     #[error(transparent)]
     WouldDeadlock(#[from] WouldDeadlock),
 }
 
 impl AcquireError {
-    /// Whether the same request may succeed later without a person changing anything: after `Timeout` and `Unavailable`.
+    /// Returns whether retrying the same request may succeed without user intervention. True for
+    /// `Timeout` and `Unavailable`.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Timeout { .. } | Self::Unavailable(_))
     }
@@ -141,7 +143,7 @@ impl From<AcquireError> for io::Error {
     }
 }
 
-/// Why slots were not granted immediately.
+/// An error acquiring slots without waiting.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -158,12 +160,12 @@ impl From<AcquireError> for io::Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TryAcquireError {
-    /// The slots are taken.
+    /// The slots are in use.
     #[error("{request} is not free: {detail}")]
     Full {
-        /// What was asked for.
+        /// A summary of the request.
         request: String,
-        /// What blocks the request.
+        /// A description of what blocks the request.
         detail: String,
     },
     /// The acquisition failed for another reason.
@@ -186,7 +188,7 @@ impl From<TryAcquireError> for io::Error {
     }
 }
 
-/// Why a release was not confirmed.
+/// An error releasing slots.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -195,7 +197,7 @@ impl From<TryAcquireError> for io::Error {
 /// use sluice::client::ReleaseError;
 ///
 /// if let Err(ReleaseError::Lost { loss, .. }) = slots.release().await {
-///     eprintln!("whatever was done lately may have been done twice: {loss}");
+///     eprintln!("recent work may have been done twice: {loss}");
 /// }
 /// # Ok(())
 /// # }
@@ -203,7 +205,7 @@ impl From<TryAcquireError> for io::Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
-    /// The slots were lost before, so there was nothing to release.
+    /// The slots had already been lost, so there was nothing to release.
     #[error("claim {claim} was lost before it was released: {loss}")]
     Lost {
         /// Name of the claim.
@@ -211,10 +213,11 @@ pub enum ReleaseError {
         /// How the slots were lost.
         loss: Loss,
     },
-    /// The server did not answer for a whole lease: the claim has expired, or is about to. A claim that lives as long
-    /// as a pod ends with that pod, or the next request for the same slots in the pod takes it over.
+    /// The server did not respond for a whole lease, so the claim has expired or is about to. A
+    /// pod-bound claim lasts until the pod terminates, or until the pod's next request for the same
+    /// slots takes it over.
     #[error(
-        "the release of claim {claim} was not acknowledged: {detail}; it ends by itself, with its lease or its pod"
+        "the release of claim {claim} was not acknowledged: {detail}; the slots are freed when its lease expires or its pod terminates"
     )]
     Unavailable {
         /// Name of the claim.
@@ -222,8 +225,8 @@ pub enum ReleaseError {
         /// The last error.
         detail: String,
     },
-    /// The thread that does the client's I/O may not wait for the client. The slots are released, but the call did not
-    /// wait for that.
+    /// A blocking wait was attempted on a client's I/O thread. The slots are still released, but
+    /// the call did not wait for confirmation.
     #[error(transparent)]
     WouldDeadlock(#[from] WouldDeadlock),
 }
@@ -234,7 +237,7 @@ impl From<ReleaseError> for io::Error {
     }
 }
 
-/// Why a body did not finish, or with which error it ended.
+/// An error from running a body while holding slots.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -252,10 +255,10 @@ pub enum RunError<E> {
     /// The slots were not acquired, so the body did not start.
     #[error(transparent)]
     Acquire(#[from] AcquireError),
-    /// The body was cancelled, because its slots were lost.
+    /// The body was cancelled because its slots were lost.
     #[error("cancelled: {0}")]
     Lost(Loss),
-    /// The body ended with an error of its own.
+    /// The body returned an error.
     #[error("{0}")]
     Body(E),
 }
@@ -266,7 +269,7 @@ impl<E> From<WouldDeadlock> for RunError<E> {
     }
 }
 
-/// Writes a duration for people to read.
+/// Formats a duration as human-readable seconds.
 pub(crate) fn seconds(duration: Duration) -> String {
     if duration.subsec_millis() == 0 {
         format!("{} s", duration.as_secs())

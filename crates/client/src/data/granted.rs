@@ -1,12 +1,14 @@
-//! What was granted: fencing tokens, and the reference to detached slots.
+//! Fencing tokens, and references to detached slots.
 
 use serde::{Deserialize, Serialize};
 
 use sluice_api::claim::ClaimGrant;
 use sluice_api::granted::GrantedKind;
 
-/// A fencing token: higher than that of every earlier holder of the same limit or lock. Send it along with every write,
-/// so that a write from a holder that has lost its slots without knowing can be refused.
+/// A fencing token, which is greater than that of every earlier holder of the same limit or lock.
+///
+/// Send it with every write, so that the receiver can reject writes from a holder that has
+/// unknowingly lost its slots.
 ///
 /// ```
 /// # use sluice::client::{Client, Wait as _};
@@ -24,9 +26,9 @@ pub struct Token {
     pub namespace: String,
     /// Key of the limit or lock.
     pub key: String,
-    /// How many slots are held; 0 for a lock.
+    /// Number of slots held; 0 for a lock.
     pub slots: u32,
-    /// The token.
+    /// The token value.
     pub token: i64,
 }
 
@@ -45,7 +47,7 @@ impl From<&ClaimGrant> for Token {
     }
 }
 
-/// Refers to slots that were detached. They can be resumed once, here or in another process, until their lease expires.
+/// A reference to detached slots. It can be resumed once, in any process, until the lease expires.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -66,6 +68,6 @@ pub struct ClaimRef {
     pub name: String,
     /// UID of the claim.
     pub uid: String,
-    /// Session that held it.
+    /// The session that held the claim.
     pub session: String,
 }

@@ -1,6 +1,6 @@
-//! One key or many, in the forms that callers have them.
+//! Conversion of a string or a list of strings into keys.
 
-/// Keys of limits: one text, or a list of them.
+/// One or more limit keys: a string or a list of strings.
 ///
 /// ```
 /// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
@@ -10,7 +10,7 @@
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Keys {
-    /// Returns the keys as the caller wrote them.
+    /// Returns the keys unmodified.
     fn keys(self) -> Vec<String>;
 }
 

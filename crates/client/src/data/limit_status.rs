@@ -1,29 +1,29 @@
-//! The state of limits and locks, for messages that say what stands in a request's way. Tested with the stores.
+//! Snapshots of limits and locks, used to explain what blocks a request.
 
 use sluice_api::Decay;
 
-/// Something that a request names.
+/// A limit or lock that a request refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Wanted {
     /// True for a lock, false for a limit.
     pub lock: bool,
-    /// Its key, possibly with a namespace before it.
+    /// The key, optionally prefixed with a namespace.
     pub key: String,
 }
 
-/// The state of a limit or lock, for messages.
+/// An informational snapshot of a limit or lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitStatus {
-    /// Its kind and key, as in `limit matlab`.
+    /// The kind and key, such as `limit matlab`.
     pub what: String,
-    /// What was read; `None` if the limit or lock could not be read.
+    /// The current state, or `None` if the limit or lock could not be read.
     pub found: Option<Found>,
-    /// The limit or lock does not exist.
+    /// Whether the limit or lock does not exist.
     pub missing: bool,
 }
 
 impl LimitStatus {
-    /// The state before anything was read.
+    /// Returns a status in which nothing is known yet.
     pub(crate) fn of(wanted: &Wanted) -> Self {
         let kind = if wanted.lock { "lock" } else { "limit" };
         Self {
@@ -32,26 +32,28 @@ impl LimitStatus {
         }
     }
 
-    /// Its key, as it was asked for.
+    /// Returns the key as it was requested.
     pub fn key(&self) -> &str {
         self.what.split_once(' ').map_or("", |(_, key)| key)
     }
 }
 
-/// What was read of a limit or lock.
+/// The observed state of a limit or lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// How many slots there are; `None` for a lock.
+    /// Total number of slots; `None` for a lock.
     pub slots: Option<i64>,
-    /// How many are held.
+    /// Number of slots held.
     pub held: i64,
-    /// How many requests wait.
+    /// Number of waiting requests.
     pub waiting: i64,
-    /// How many slots were used and come back with time, as of the last write of the status; 0 without `decay`.
+    /// Number of used slots that have yet to refill, as of the last status write; 0 without
+    /// `decay`.
     pub coming_back: i64,
-    /// How slots come back with time, for a rate limit.
+    /// The refill rate of a rate limit.
     pub decay: Option<Decay>,
-    /// Why nothing is granted even if slots are free, as in `is paused`; empty if slots are granted.
+    /// Why nothing is granted even if slots are free, such as `is paused`. Empty in normal
+    /// operation.
     pub idle: String,
     /// The holders.
     pub holders: Vec<HeldBy>,
@@ -59,14 +61,14 @@ pub struct Found {
     pub tokens: Vec<i64>,
 }
 
-/// Who holds something, for messages: `claim build-7 (nightly run on host-a)`.
+/// A holder, displayed as `claim build-7 (nightly run on host-a)`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeldBy {
-    /// Its kind and name, as in `claim build-7` or `pod other/train-x2k`.
+    /// The kind and name, such as `claim build-7` or `pod other/train-x2k`.
     pub who: String,
-    /// Its name, where it is a claim of the namespace of this store.
+    /// The claim name, if the holder is a claim in this store's namespace.
     pub claim: Option<String>,
-    /// The holder's name for itself, from that claim; empty if there is none, or the claim was not read.
+    /// The holder description from that claim. Empty if it has none or was not read.
     pub holder: String,
 }
 

@@ -1,12 +1,12 @@
-//! Plain values that everything above uses: what is asked, what is granted and found, errors, and time.
+//! Plain values used by all other layers: requests, grants, snapshots, errors and time.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `plan`, `pod`, `keys` | a request: what the caller has set, and its check before anything is sent |
-//! | `granted`, `belief` | fencing tokens; whether a holder may still believe that it holds |
-//! | `limit_status`, `obstacles` | the state of a limit, and why a request is not granted |
-//! | `error`, `connect_error`, `access_error` | what a message says |
-//! | `clock`, `backoff`, `random` | time, pauses between tries, names that no other process has |
+//! | `plan`, `pod`, `keys` | request options and their client-side validation |
+//! | `granted`, `lease_state` | fencing tokens; whether a holder's lease is still valid |
+//! | `limit_status`, `obstacles` | limit snapshots, and why a request is not granted |
+//! | `error`, `connect_error`, `access_error` | error types |
+//! | `clock`, `backoff`, `random` | time, retry delays and unique names |
 //! | `seeded_bug` | deliberate bugs for `tests/workloads` |
 
 #[cfg(feature = "cluster")]
@@ -44,7 +44,7 @@ pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};
 pub use pod::{Pod, PodUnknown};
 pub use seeded_bug::SeededBug;
 
-/// Locks the mutex, even if a thread panicked while it held the lock.
+/// Locks the mutex, ignoring poisoning.
 pub(crate) fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

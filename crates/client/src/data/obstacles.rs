@@ -1,10 +1,11 @@
-//! Why an acquisition was not granted, as values: for programs that do more than show the message of an error.
+//! Structured details of why an acquisition was not granted, for callers that need more than the
+//! error message.
 
 use std::sync::{Arc, Mutex};
 
 use super::{LimitStatus, locked};
 
-/// Why an acquisition was not granted.
+/// The state that prevented an acquisition from being granted.
 ///
 /// ```
 /// let none = sluice::client::Obstacles::default();
@@ -13,14 +14,15 @@ use super::{LimitStatus, locked};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Obstacles {
-    /// The limits and locks that were asked for: how much of each is held, and by whom.
+    /// The requested limits and locks, with their usage and holders.
     pub limits: Vec<LimitStatus>,
-    /// How many requests were before this one in the queue. `None` if the controller has not written that yet, which
-    /// takes it a few seconds.
+    /// Number of requests that were ahead in the queue. `None` if the controller has not reported
+    /// it yet, which takes a few seconds.
     pub ahead: Option<u32>,
 }
 
-/// Receives the reason why a request was not granted. [`Request::explain`](crate::Request::explain) fills it in.
+/// A handle that receives the [`Obstacles`] of a failed request. Pass it to
+/// [`Request::explain`](crate::Request::explain).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -38,7 +40,8 @@ pub struct Obstacles {
 pub struct Explanation(Arc<Mutex<Obstacles>>);
 
 impl Explanation {
-    /// Why the request was not granted when it was last given up. Empty before that.
+    /// Returns the obstacles of the most recent failed attempt, or an empty value if there was
+    /// none.
     pub fn obstacles(&self) -> Obstacles {
         locked(&self.0).clone()
     }

@@ -1,6 +1,8 @@
-//! A checked request, as a claim's spec. The spec is sent, and is compared if a claim with the same id exists.
+//! Validates a request and turns it into a claim spec.
 //!
-//! Requests that the server would refuse are refused here first, with a sentence that names the call to change.
+//! The spec is sent to the server, and compared with any existing claim that has the same id.
+//! Requests that the server would reject fail here first, with a message that names the option to
+//! change.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +23,7 @@ mod checks;
 pub(crate) use checks::whole_seconds;
 use checks::{bad_key, check_id, invalid, seconds_within, warn_if_rounded};
 
-/// What the caller has set, unchecked.
+/// The caller's request options, not yet validated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
     pub(crate) slots: Vec<(String, u32)>,
@@ -38,34 +40,35 @@ pub(crate) struct Draft {
     pub(crate) only_latest: Option<String>,
     pub(crate) template: Option<Box<ConcurrencyLimitSpec>>,
     pub(crate) pod: Option<Pod>,
-    /// No other acquisition may use the claim.
+    /// Prevents other acquisitions from using the claim.
     pub(crate) own_claim: bool,
 }
 
-/// A request that can be sent.
+/// A validated request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
     /// Name of the claim, if the caller chose one.
     pub(crate) id: Option<String>,
-    /// The claim lives as long as this pod.
+    /// The pod whose lifetime the claim is bound to.
     pub(crate) pod: Option<Pod>,
     /// The spec, without user, session and renewal.
     pub(crate) spec: Box<SlotClaimSpec>,
     /// How long the request may wait.
     pub(crate) timeout: Option<Duration>,
-    /// What was asked for, for people to read.
+    /// Human-readable summary of the request.
     pub(crate) shown: String,
-    /// Keys of limits that are created first if they do not exist, and their spec.
+    /// Keys of the limits to create first if they do not exist, and the spec to create them with.
     pub(crate) template: Option<(Vec<String>, Box<ConcurrencyLimitSpec>)>,
-    /// Its claim may serve other acquisitions of its kind, and is subject to admission control.
+    /// Whether the claim may serve other acquisitions of the same kind, and is subject to admission
+    /// control.
     pub(crate) may_share: bool,
-    /// Acquisitions with the same text may use the same claim, one after the other. `None` if the request needs a claim
-    /// of its own, and before [`Plan::name_pool`].
+    /// The pool key. Acquisitions with the same key may use the same claim in sequence. `None` if
+    /// the request needs a dedicated claim, and until [`Plan::name_pool`] is called.
     pub(crate) pool: Option<String>,
 }
 
 impl Draft {
-    /// Checks the request; `None` if it asks for nothing.
+    /// Validates the request. Returns `None` if it is empty.
     pub(crate) fn plan(mut self) -> Result<Option<Plan>, AcquireError> {
         if self.slots.is_empty() && self.locks.is_empty() {
             return Ok(None);
@@ -73,13 +76,15 @@ impl Draft {
         let entries = self.slots.len().max(self.locks.len());
         if entries > MAX_ENTRIES {
             return Err(invalid(format!(
-                "it names {entries} limits or locks; at most {MAX_ENTRIES} are allowed"
+                "{entries} limits or locks requested; at most {MAX_ENTRIES} are allowed"
             )));
         }
         let slots = self.claim_slots()?;
         let locks = self.claim_locks()?;
         if self.kind == ClaimKind::RateLimit && !locks.is_empty() {
-            return Err(invalid("a rate limit takes no locks".to_owned()));
+            return Err(invalid(
+                "a rate limit request cannot include locks".to_owned(),
+            ));
         }
         if let Some(id) = &self.id {
             check_id(id)?;
@@ -87,7 +92,7 @@ impl Draft {
         let holder = self.holder.unwrap_or_default();
         if holder.chars().count() > MAX_HOLDER_LENGTH {
             return Err(invalid(format!(
-                "the holder has more than {MAX_HOLDER_LENGTH} characters"
+                "the holder is longer than {MAX_HOLDER_LENGTH} characters"
             )));
         }
         let timeout = seconds_within("timeout", self.timeout, 0..=MAX_CLAIM_SECONDS)?;
@@ -117,7 +122,7 @@ impl Draft {
             max_hold_seconds: hold_max,
             if_missing: self.if_missing,
             only_latest: only_latest.transpose()?,
-            // Only set for slots that are held. Slots of a rate are taken and never held.
+            // Rate limit slots are consumed rather than held, so they are never bound to a pod.
             pod_ref: pod.map(Pod::reference),
             takeover: self.kind == ClaimKind::Concurrency && (self.id.is_some() || pod.is_some()),
             ..SlotClaimSpec::default()
@@ -138,7 +143,7 @@ impl Draft {
         }))
     }
 
-    /// Adds up several mentions of one limit and sorts them by key, so that equal requests have equal specs.
+    /// Sums duplicate limits and sorts them by key, so that equal requests have equal specs.
     fn claim_slots(&mut self) -> Result<Vec<ClaimSlots>, AcquireError> {
         for (limit, slots) in &self.slots {
             let read = match &self.worker {
@@ -150,14 +155,14 @@ impl Draft {
             read.map_err(|why| bad_key("limit", limit, &why))?;
             if *slots == 0 {
                 return Err(invalid(format!(
-                    "0 slots of limit {limit}: ask for at least one"
+                    "0 slots of limit {limit}: request at least one"
                 )));
             }
         }
         let merged = merged(std::mem::take(&mut self.slots));
         if let Some((limit, sum)) = merged.iter().find(|entry| entry.1 > MAX_WEIGHT) {
             return Err(invalid(format!(
-                "{sum} slots of limit {limit}: at most {MAX_WEIGHT} may be asked for"
+                "{sum} slots of limit {limit}: at most {MAX_WEIGHT} can be requested"
             )));
         }
         let entry = |(limit, slots)| ClaimSlots {
@@ -168,7 +173,7 @@ impl Draft {
         Ok(merged.into_iter().map(entry).collect())
     }
 
-    /// Merges several mentions of a lock. If it is named in both modes, it is taken exclusively.
+    /// Merges duplicate locks. A lock that is requested in both modes is acquired exclusively.
     fn claim_locks(&self) -> Result<Vec<ClaimLock>, AcquireError> {
         let mut merged: BTreeMap<&str, LockMode> = BTreeMap::new();
         for (lock, mode) in &self.locks {
@@ -185,7 +190,7 @@ impl Draft {
     }
 }
 
-/// Adds up several mentions of one limit, and sorts them by key.
+/// Sums duplicate limits and sorts them by key.
 pub(crate) fn merged(mut slots: Vec<(String, u32)>) -> Vec<(String, u32)> {
     slots.sort_by(|one, other| one.0.cmp(&other.0));
     slots.dedup_by(|again, first| {
@@ -198,25 +203,26 @@ pub(crate) fn merged(mut slots: Vec<(String, u32)>) -> Vec<(String, u32)> {
     slots
 }
 
-/// Duration of a lease, if a claim or its grant sets this many seconds, or none.
+/// Converts a lease duration in seconds, falling back to the default.
 pub(crate) fn lease_or_default(seconds: Option<i32>) -> Duration {
     let seconds = seconds.unwrap_or(DEFAULT_LEASE_DURATION_SECONDS);
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
 impl Plan {
-    /// Names its pool, if its claim may serve others. A store in the same process keeps no claims, and needs no names.
+    /// Computes the pool key, if the claim may be reused. An in-process store pools no claims and
+    /// needs no key.
     pub(crate) fn name_pool(&mut self) {
         let is_pooled = self.may_share && self.spec.kind == ClaimKind::Concurrency;
         self.pool = is_pooled.then(|| pool(self));
     }
 
-    /// The same plan, for a claim that serves one acquisition after the other. It has no timeout, because each
-    /// acquisition has its own.
+    /// Returns this plan for a claim that serves successive acquisitions. The claim has no timeout,
+    /// because each acquisition has its own.
     pub(crate) fn reusable(&self) -> Self {
         let mut plan = self.clone();
         plan.spec.reusable = true;
-        // Each use has a token of its own already.
+        // Each use already gets a separate token.
         plan.spec.takeover = false;
         plan.spec.timeout_seconds = None;
         plan.timeout = None;
@@ -235,7 +241,7 @@ impl Plan {
         self
     }
 
-    /// The same plan, for this many acquisitions at once. With locks, it is for one only.
+    /// Returns this plan for `copies` concurrent acquisitions. A plan with locks serves only one.
     pub(crate) fn copies(&self, copies: usize) -> Self {
         let mut plan = self.clone();
         let copies = i32::try_from(copies).unwrap_or(MAX_COPIES).min(MAX_COPIES);
@@ -243,13 +249,13 @@ impl Plan {
         plan
     }
 
-    /// How long the grant lasts without a renewal, if the limit allows that.
+    /// Returns the requested lease duration, which the limit may override.
     pub(crate) fn lease(&self) -> Duration {
         lease_or_default(self.spec.lease_duration_seconds)
     }
 
-    /// What the request names but was not granted, because it does not exist and the request ignores that. `namespace`
-    /// is that of the claim.
+    /// Returns the requested limits and locks that were skipped because they do not exist.
+    /// `namespace` is the claim's namespace.
     pub(crate) fn missing(&self, granted: &[Token], namespace: &str) -> Vec<Wanted> {
         if self.spec.if_missing != ClaimIfMissing::Ignore {
             return Vec::new();
@@ -266,7 +272,8 @@ impl Plan {
         wanted
     }
 
-    /// Returns the slots to take from each rate limit, if parts of the rates may serve the request.
+    /// Returns the slots to take from each rate limit, if the request can be served from
+    /// allotments.
     pub(crate) fn takes(&self) -> Option<Vec<(String, u32)>> {
         let slots = self.spec.slots.iter().map(|it| it.slots.unsigned_abs());
         let limits = || self.wanted().into_iter().map(|it| it.key);
@@ -274,7 +281,7 @@ impl Plan {
         is_take.then(|| limits().zip(slots).collect())
     }
 
-    /// Returns the plan for a part of the rate of the limit with this index.
+    /// Returns the plan for an allotment of the rate limit at `index`.
     pub(crate) fn part(&self, index: usize, slots: u32) -> Self {
         let mut plan = self.reusable();
         let entry = self.spec.slots.get(index).map(|entry| ClaimSlots {
@@ -282,13 +289,13 @@ impl Plan {
             ..entry.clone()
         });
         plan.spec.slots = entry.into_iter().collect();
-        // A part is requested only for a limit that was just read.
+        // An allotment is requested only for a limit that was just read.
         plan.template = None;
         plan.shown = shown(&plan.spec.slots, &[]);
         plan
     }
 
-    /// The limits and locks that the request names, to find out why it is not granted.
+    /// Returns the requested limits and locks, for diagnostics.
     pub(crate) fn wanted(&self) -> Vec<Wanted> {
         let limit = |entry: &ClaimSlots| Wanted {
             lock: false,
@@ -305,8 +312,9 @@ impl Plan {
         limits.chain(self.spec.locks.iter().map(lock)).collect()
     }
 
-    /// What differs between this request and the claim that has its name; `None` if they are the same request. The
-    /// description of the holder is only for people and is not compared: another host may continue the same work.
+    /// Describes how an existing claim with the same name differs from this request, or returns
+    /// `None` if they match. The holder description is informational and ignored, because another
+    /// host may resume the same work.
     pub(crate) fn difference(&self, other: &SlotClaimSpec, user: &str) -> Option<String> {
         let spec = &self.spec;
         if other.user != user {
@@ -328,10 +336,7 @@ impl Plan {
                 "lease",
                 spec.lease_duration_seconds != other.lease_duration_seconds,
             ),
-            (
-                "longest hold",
-                spec.max_hold_seconds != other.max_hold_seconds,
-            ),
+            ("max-hold", spec.max_hold_seconds != other.max_hold_seconds),
             ("if-missing", spec.if_missing != other.if_missing),
             ("only-latest", spec.only_latest != other.only_latest),
             ("copies", spec.copies != other.copies),
@@ -339,7 +344,7 @@ impl Plan {
         ];
         let differing = differs.into_iter().filter(|(_, differs)| *differs);
         let names: Vec<&str> = differing.map(|(name, _)| name).collect();
-        (!names.is_empty()).then(|| format!("not the same: {}", names.join(", ")))
+        (!names.is_empty()).then(|| format!("different {}", names.join(", ")))
     }
 }
 
@@ -363,7 +368,7 @@ fn lock_text(entry: &ClaimLock) -> String {
     }
 }
 
-/// Everything that a reusable claim asks for except its timeout, as one text.
+/// Returns the pool key, which encodes all options of a reusable claim except the timeout.
 fn pool(plan: &Plan) -> String {
     let SlotClaimSpec {
         holder,
@@ -378,7 +383,7 @@ fn pool(plan: &Plan) -> String {
     format!("{shown}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
 }
 
-/// What is asked for, as in `gpu=2, lock deploy`.
+/// Formats a request, such as `gpu=2, lock deploy`.
 fn shown(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
     let slots = slots.iter().map(slots_text);
     let all = slots.chain(locks.iter().map(lock_text));

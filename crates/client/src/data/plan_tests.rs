@@ -42,7 +42,7 @@ fn requests_that_the_server_would_refuse_are_not_sent() {
     assert!(with(|it| it.slots[0].1 = 0).contains("0 slots of limit gpu"));
     assert!(with(|it| it.slots[0].0 = "A b".to_owned()).contains("limit \"A b\""));
     let proposes = with(|it| it.slots[0].0 = "team/DB_writes".to_owned());
-    assert!(proposes.ends_with("; write team/db-writes"), "{proposes}");
+    assert!(proposes.ends_with("; use team/db-writes"), "{proposes}");
     assert!(with(|it| it.locks[0].0 = "a:shared".to_owned()).contains("modes"));
     assert!(with(|it| it.lease = Some(Duration::from_secs(14))).contains("lease of 14 s"));
     assert!(with(|it| it.id = Some("Upper".to_owned())).contains("id \"Upper\""));
@@ -51,7 +51,7 @@ fn requests_that_the_server_would_refuse_are_not_sent() {
     assert!(with(|it| it.worker = Some("A".to_owned())).contains("limit"));
     assert!(with(|it| it.slots = vec![("a".to_owned(), 1); 65]).contains("at most 64"));
     let rate = with(|it| it.kind = ClaimKind::RateLimit);
-    assert!(rate.contains("no locks"), "{rate}");
+    assert!(rate.contains("cannot include locks"), "{rate}");
     let sum = with(|it| it.slots = vec![("a".to_owned(), 600_000); 2]);
     assert!(sum.contains("1200000 slots"), "{sum}");
 }
@@ -72,7 +72,7 @@ fn two_requests_can_be_the_same_with_different_holders() {
     other.timeout_seconds = Some(1);
     assert_eq!(
         plan.difference(&other, "ann").unwrap(),
-        "not the same: slots, timeout"
+        "different slots, timeout"
     );
 }
 

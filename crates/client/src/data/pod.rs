@@ -1,21 +1,23 @@
-//! A process that runs in a pod, and holds its slots for as long as that pod lives.
+//! Pod-bound claims, which hold their slots for the lifetime of the pod that the process runs in.
 //!
-//! With a [`Pod`], claims carry `podRef`: the controller watches the pod, and there are no renewals. In place of
-//! renewing its claim, the holder reads it, because the controller can take the claim away while the holder still runs:
-//! when its pod was deleted by force, or after the longest hold. The slots are then free one lease later, whether the
-//! holder has noticed or not. Claims without an id are named after the pod, the container and the keys, so that a
-//! restarted container finds the claims that it left behind. `engine/name_lock.rs` makes sure that no process still
-//! works under such a name.
+//! With a [`Pod`], claims carry `podRef`: the controller watches the pod, and there are no
+//! renewals. The holder polls its claim instead, because the controller can revoke it while the
+//! holder is still running, after a forced pod deletion or when the maximum hold time is reached.
+//! The slots are freed one lease later, whether or not the holder has noticed.
 //!
-//! Tested below, and in `tests/it/sdk/pods.rs` and `tests/it/chart/programs.rs` with tokens of pods.
+//! Claims without an id are named after the pod, the container and the keys, so that a restarted
+//! container finds the claims that it left behind. `engine/name_lock.rs` ensures that no other
+//! process is still using such a name.
+//!
+//! Tested with pod tokens in `tests/it/sdk/pods.rs` and `tests/it/chart/programs.rs`.
 
 use sha2::{Digest as _, Sha256};
 
 use sluice_api::claim::{PodReference, SlotClaimSpec};
 
-/// Hexadecimal digits of the hash in a name.
+/// Number of hexadecimal hash digits in a claim name.
 const HASH_DIGITS: usize = 24;
-/// Variables of the environment that name a pod, its UID and the container.
+/// Environment variables for the pod name, the pod UID and the container name.
 const VARIABLES: [&str; 3] = ["SLUICE_POD_NAME", "SLUICE_POD_UID", "SLUICE_CONTAINER"];
 
 /// The pod and the container that a process runs in.
@@ -39,7 +41,7 @@ pub struct Pod {
     container: String,
 }
 
-/// The environment does not say which pod this is. Set the variables, or use [`Pod::new`].
+/// The environment does not identify the pod. Set the variables, or use [`Pod::new`].
 ///
 /// ```
 /// let unknown = sluice::client::Pod::from_env().unwrap_err();
@@ -47,14 +49,14 @@ pub struct Pod {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "which pod is this? {0} is not set: set in its manifest SLUICE_POD_NAME and SLUICE_POD_UID by the downward API \
-     (fieldRef metadata.name, metadata.uid) and SLUICE_CONTAINER to the container's name"
+    "failed to identify the pod: {0} is not set; in the pod's manifest, set SLUICE_POD_NAME and SLUICE_POD_UID with the \
+     downward API (fieldRef metadata.name, metadata.uid), and set SLUICE_CONTAINER to the container's name"
 )]
 pub struct PodUnknown(&'static str);
 
 impl Pod {
-    /// A pod in the client's namespace, by name and UID, and the name of the container that makes the requests. Two
-    /// containers of one pod do not find each other's claims.
+    /// Identifies a pod in the client's namespace by name and UID, and the container that makes the
+    /// requests. Containers of the same pod do not share claims.
     pub fn new(
         name: impl Into<String>,
         uid: impl Into<String>,
@@ -67,8 +69,8 @@ impl Pod {
         }
     }
 
-    /// Reads `SLUICE_POD_NAME`, `SLUICE_POD_UID` and `SLUICE_CONTAINER`. There are no defaults: containers with the
-    /// same default name would find each other's claims.
+    /// Reads `SLUICE_POD_NAME`, `SLUICE_POD_UID` and `SLUICE_CONTAINER`. There are no defaults,
+    /// because containers with the same default name would take over each other's claims.
     pub fn from_env() -> Result<Self, PodUnknown> {
         Self::from_variables(|name| std::env::var(name).ok())
     }
@@ -83,12 +85,13 @@ impl Pod {
         })
     }
 
-    /// Name of the pod.
+    /// Returns the name of the pod.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether this container gave the claim with this spec its name, and not the caller or another container.
+    /// Returns whether this container generated the claim's name, rather than the caller or another
+    /// container.
     pub(crate) fn has_named(&self, claim: &str, spec: &SlotClaimSpec) -> bool {
         let number = claim.strip_prefix(&self.claim_name(spec));
         let number = number.and_then(|it| it.strip_prefix('-'));
@@ -96,7 +99,7 @@ impl Pod {
             && spec.pod_ref.as_ref() == Some(&self.reference())
     }
 
-    /// The reference to this pod in a claim's spec.
+    /// Returns the reference to this pod for a claim spec.
     pub(crate) fn reference(&self) -> PodReference {
         PodReference {
             name: self.name.clone(),
@@ -104,13 +107,15 @@ impl Pod {
         }
     }
 
-    /// The name of this container's claims for these keys, without the number that tells simultaneous ones apart. The
-    /// name does not depend on how many slots are asked for. So a container that restarts with other numbers finds its
-    /// former claim, and gives it back.
+    /// Returns the name prefix of this container's claims for these keys. A numeric suffix
+    /// distinguishes concurrent claims.
+    ///
+    /// The name does not depend on the slot counts, so a container that restarts with different
+    /// counts still finds and releases its previous claim.
     pub(crate) fn claim_name(&self, spec: &SlotClaimSpec) -> String {
         let mut hash = Sha256::new();
         let mut add = |text: &str| {
-            // The length before each text makes different lists of texts give different hashes.
+            // The length prefix makes the encoding unambiguous.
             hash.update(text.len().to_le_bytes());
             hash.update(text.as_bytes());
         };
@@ -171,7 +176,7 @@ mod tests {
         let name = own.claim_name(&gpu);
         assert!(
             !own.has_named(&format!("{name}-3"), &gpu),
-            "no claim of a pod"
+            "the claim is not pod-bound"
         );
         gpu.pod_ref = Some(own.reference());
         assert!(own.has_named(&format!("{name}-3"), &gpu));

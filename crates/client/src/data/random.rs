@@ -1,33 +1,34 @@
-//! Names and ids that no other process has.
+//! Unique names and ids.
 //!
-//! Each one comes from the kernel's randomness at the moment when it is made. A generator in the process would repeat itself in a
-//! forked child and in a copied machine, and one that is seeded from a clock in two processes that read the same time.
+//! Each one is drawn from the kernel at the time of use. An in-process generator would repeat
+//! itself in a forked child or a cloned VM, and a time-seeded one in two processes that read the
+//! same time.
 
 use std::time::Duration;
 
 /// Number of letters in a random name.
 const NAME_LETTERS: usize = 20;
-/// The letters of base32, in lower case.
+/// The lowercase base32 alphabet.
 const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-/// Pause before the kernel is asked again.
+/// Delay before retrying `getrandom`.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Random bits from the kernel.
+/// Returns 128 random bits from the kernel.
 pub fn bits() -> u128 {
     let mut bytes = [0; 16];
-    // The kernel refuses only while it starts, before it has collected randomness.
+    // This fails only during early boot, before the kernel has gathered enough entropy.
     while getrandom::fill(&mut bytes).is_err() {
         std::thread::sleep(PAUSE);
     }
     u128::from_ne_bytes(bytes)
 }
 
-/// A unique name, with a hundred random bits.
+/// Returns a unique name with 100 random bits.
 pub(crate) fn name(prefix: &str) -> String {
     format!("{prefix}{}", letters(bits(), NAME_LETTERS))
 }
 
-/// The lowest bits as text, five for each letter. A number of 128 bits has 25 letters.
+/// Encodes the lowest bits in base32, five per letter. 128 bits are enough for 25 letters.
 pub(crate) fn letters(mut bits: u128, count: usize) -> String {
     let mut text = String::with_capacity(count);
     for _ in 0..count {

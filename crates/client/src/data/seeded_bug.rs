@@ -1,4 +1,4 @@
-//! Bugs that `tests/workloads` switches on, to prove that its checks can fail.
+//! Bugs that `tests/workloads` enables to prove that its checks can fail.
 
 /// A deliberate bug in the SDK. It has no effect without the `testing` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

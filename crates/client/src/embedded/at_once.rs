@@ -1,4 +1,5 @@
-//! Claims that are decided during the caller's call: granted immediately, or left to a task like any other claim.
+//! The synchronous fast path: a claim is granted during the call, or else handed to a task like any
+//! other claim.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl Direct for Embedded {
             let row = world.row(&id.0)?;
             let (read, over) = (row.read(), refused(row));
             if over {
-                // No other caller can ask for this claim.
+                // No other caller can read this claim.
                 world.discard(&id.0);
             }
             Some(read)
@@ -93,7 +94,7 @@ fn placed(takes: &[Take]) -> Vec<(LimitKey, Take)> {
     takes.iter().filter_map(placed).collect()
 }
 
-/// Whether the claim was denied or timed out, so that it holds nothing.
+/// Returns whether the claim was denied or timed out, and so holds nothing.
 pub(super) fn refused(row: &Row) -> bool {
     matches!(row.phase(), ClaimPhase::Denied | ClaimPhase::TimedOut)
 }

@@ -1,4 +1,4 @@
-//! The limits and locks that an embedded client is created with.
+//! Configuration of an embedded client's limits and locks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use sluice_api::lock::LockSpec;
 use sluice_api::spec::MAX_SLOTS;
 use sluice_core::{LimitKey, LimitKind, LimitSpec};
 
-/// Limits and locks of an embedded client.
+/// The limits and locks of an embedded client.
 ///
 /// ```
 /// use sluice::client::{Client, Limits};
 /// use std::time::Duration;
 ///
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// // Pairs of a key and a number of slots are enough where nothing else is needed:
+/// // For plain limits, (key, slots) pairs are enough:
 /// let client = Client::embedded([("matlab", 2), ("db", 10)])?;
 /// # drop(client);
 /// let client = Client::embedded(
@@ -34,24 +34,24 @@ use sluice_core::{LimitKey, LimitKind, LimitSpec};
 /// # }
 /// ```
 #[derive(Clone, Debug, Default)]
-#[must_use = "they are given to a client"]
+#[must_use = "limits have no effect until they are passed to a client"]
 pub struct Limits {
     pub(super) limits: BTreeMap<String, ConcurrencyLimitSpec>,
     pub(super) locks: BTreeMap<String, LockSpec>,
 }
 
 impl Limits {
-    /// No limits and no locks yet.
+    /// Creates an empty set of limits and locks.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A limit with so many slots and all defaults.
+    /// Adds a limit with this many slots and default settings.
     pub fn slots(self, key: impl Into<String>, slots: u32) -> Self {
         self.limit(key, spec(slots))
     }
 
-    /// A limit whose slots come back with time: `slots` in each period, and never more than `slots` at once. The period is
+    /// Adds a rate limit that refills `slots` per `period`, with a burst of `slots`. The period is
     /// rounded up to whole seconds.
     pub fn rate(self, key: impl Into<String>, slots: u32, period: Duration) -> Self {
         let decay = Decay {
@@ -65,7 +65,8 @@ impl Limits {
         self.limit(key, spec)
     }
 
-    /// A family: each worker has so many slots of its own, as `db:worker-1`, `db:worker-2` and so on.
+    /// Adds a family, in which each worker has this many slots under the key `db:worker-1`,
+    /// `db:worker-2` and so on.
     pub fn family(self, key: impl Into<String>, slots: u32) -> Self {
         let spec = ConcurrencyLimitSpec {
             per_worker: Some(PerWorker::default()),
@@ -74,18 +75,19 @@ impl Limits {
         self.limit(key, spec)
     }
 
-    /// A limit, as it would be written for a cluster. If a key is given twice, the last one counts.
+    /// Adds a limit with the same spec as on a cluster. If a key is added twice, the last spec
+    /// wins.
     pub fn limit(mut self, key: impl Into<String>, spec: ConcurrencyLimitSpec) -> Self {
         self.limits.insert(key.into(), spec);
         self
     }
 
-    /// A lock with all defaults.
+    /// Adds a lock with default settings.
     pub fn lock(self, key: impl Into<String>) -> Self {
         self.lock_with(key, LockSpec::default())
     }
 
-    /// A lock, as it would be written for a cluster.
+    /// Adds a lock with the same spec as on a cluster.
     pub fn lock_with(mut self, key: impl Into<String>, spec: LockSpec) -> Self {
         self.locks.insert(key.into(), spec);
         self
@@ -111,13 +113,13 @@ impl<K: Into<String>> FromIterator<(K, u32)> for Limits {
     }
 }
 
-/// Changes the spec of a limit so that it never lets more than `most` slots through in any minute: a tenth of them at once,
-/// and the others spread over the minute.
+/// Adjusts a limit's spec so that it admits at most `most` slots in any 60-second window: a tenth
+/// as the burst, and the rest as an even refill.
 #[doc(hidden)]
 pub fn by_minute(spec: ConcurrencyLimitSpec, most: u32) -> ConcurrencyLimitSpec {
     let at_once = (most / 10).max(1);
     let (slots, per_seconds) = match most.saturating_sub(at_once) {
-        // A single slot is back after the minute, and not within it.
+        // A single slot must refill just after the window, not within it.
         0 => (1, 61),
         slots if whole(slots) > MAX_SLOTS => (slots / 60, 1),
         slots => (slots, 60),
@@ -133,13 +135,13 @@ pub fn by_minute(spec: ConcurrencyLimitSpec, most: u32) -> ConcurrencyLimitSpec 
     }
 }
 
-/// Why an embedded client cannot be created, or one of its limits cannot be changed.
+/// An error creating an embedded client or changing one of its limits.
 ///
 /// ```
 /// use sluice::client::{Embedded, EmbeddedError};
 ///
-/// let refused = Embedded::new([("No key", 1)]);
-/// assert!(matches!(refused, Err(EmbeddedError::Key { .. })));
+/// let result = Embedded::new([("No key", 1)]);
+/// assert!(matches!(result, Err(EmbeddedError::Key { .. })));
 /// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -147,40 +149,40 @@ pub enum EmbeddedError {
     /// A key is invalid.
     #[error("{what} {key:?}: {why}")]
     Key {
-        /// Limit or lock.
+        /// `"limit"` or `"lock"`.
         what: &'static str,
-        /// The key.
+        /// The invalid key.
         key: String,
-        /// What is wrong with it.
+        /// The validation error.
         why: BadKey,
     },
-    /// A spec that a server would refuse.
+    /// A spec is invalid, and would be rejected by an API server too.
     #[error("{what} {key}: {why}")]
     Spec {
-        /// Limit or lock.
+        /// `"limit"` or `"lock"`.
         what: &'static str,
-        /// Its key.
+        /// The key of the limit or lock.
         key: String,
-        /// What is wrong with it.
+        /// The validation error.
         why: String,
     },
-    /// There is no limit of that key.
+    /// No limit with that key exists.
     #[error(
-        "there is no limit {key}: name it when the client is made, or create it with create_if_missing"
+        "limit {key} does not exist; add it when creating the client, or create it with create_if_missing"
     )]
     Missing {
-        /// The key.
+        /// The requested key.
         key: String,
     },
-    /// The operating system could not start the thread.
-    #[error("the thread of the embedded limits could not be started: {0}")]
+    /// The timer thread could not be started.
+    #[error("failed to start the timer thread for embedded limits: {0}")]
     NoThread(#[from] std::io::Error),
     /// The client could not be created.
     #[error(transparent)]
     Client(#[from] crate::ConnectError),
 }
 
-/// The limit or lock that serves a key.
+/// Validates a key and converts it to the ledger's key.
 pub(super) fn place(kind: LimitKind, key: &str) -> Result<LimitKey, EmbeddedError> {
     let parsed = Key::parse(key).and_then(|parsed| {
         if kind == LimitKind::Lock {
@@ -198,7 +200,7 @@ pub(super) fn place(kind: LimitKind, key: &str) -> Result<LimitKey, EmbeddedErro
     }
 }
 
-/// Adds the kind and the key to the error of a spec that the ledger cannot use.
+/// Adds the kind and key to a spec conversion error.
 pub(super) fn checked(
     kind: LimitKind,
     key: &str,

@@ -1,4 +1,4 @@
-//! The state of limits and locks, for messages that say who holds them.
+//! Snapshots of embedded limits and locks, including their holders.
 
 use super::store::NAMESPACE;
 use super::world::{World, limit_key};
@@ -7,10 +7,10 @@ use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 use sluice_api::key::QualifiedKey;
 use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
 
-/// Most holders that are listed for a limit or lock.
+/// Maximum number of holders listed for a limit or lock.
 const HOLDERS_MAX: usize = 100;
 
-/// The state of one limit or lock.
+/// Returns the state of one limit or lock.
 pub(super) fn status(world: &World, wanted: &Wanted) -> LimitStatus {
     let kind = match wanted.lock {
         true => LimitKind::Lock,

@@ -1,4 +1,4 @@
-//! The whole SDK inside one process: without an API server, and with the same ledger.
+//! The SDK inside a single process: the same ledger, without an API server.
 //!
 //! ```
 //! use sluice::client::Client;
@@ -12,20 +12,20 @@
 //! # }
 //! ```
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | `limits` | [`Limits`]: the limits and locks that a client is created with |
-//! | `store` | [`Embedded`]: the store, and its thread for deadlines |
-//! | `requests`, `watch`, `look` | the requests that an API server would answer |
-//! | `at_once` | claims that are decided during the caller's call |
-//! | `world` | the tables of limits and claims, and the ledger, whose effects are carried out immediately |
-//! | `world/minute` | limits that never let more than so many slots through in any minute |
-//! | `row`, `sessions` | one claim; the changes that watches still have to show |
+//! | `limits` | [`Limits`]: the initial limits and locks |
+//! | `store` | [`Embedded`]: the store and its timer thread |
+//! | `requests`, `watch`, `limit_status` | the requests that an API server would serve |
+//! | `in_process` | the synchronous fast path |
+//! | `server` | the limit and claim tables, and the ledger, whose effects are applied immediately |
+//! | `server/per_minute` | limits with a sliding-window bound per minute |
+//! | `stored_claim`, `sessions` | one claim; the changes that watches have yet to deliver |
 //!
-//! Only the ledger decides who gets a slot. The world shows the ledger what an API server would show, and carries out its
-//! effects. It refuses the same requests as an API server. Nothing is kept when the process ends.
+//! Only the ledger decides who gets a slot. The embedded server feeds it the same events as an API
+//! server would, applies its effects, and rejects the same requests. No state outlives the process.
 //!
-//! Tested by `tests/embedded.rs`, with the same bodies as the cluster's tests.
+//! `tests/embedded.rs` runs the same test bodies as the cluster tests.
 
 mod at_once;
 mod limits;

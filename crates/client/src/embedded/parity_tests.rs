@@ -1,4 +1,5 @@
-//! Prefect's cases that need no server: what a program sees of its own acquisitions (tests/prefect.md).
+//! Prefect parity cases that need no server: how a client observes its own acquisitions
+//! (tests/prefect.md).
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,14 +10,14 @@ use crate::client::Client;
 use crate::data::{AcquireError, Belief, Loss, RunError};
 use crate::hold::{Event, EventKind};
 
-/// Longer than anything here takes.
+/// An upper bound on every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn client(slots: u32) -> Client {
     Client::embedded([("gpu", slots)]).unwrap()
 }
 
-/// Checks that no slot of `gpu` is held: takes all slots and gives them back.
+/// Asserts that no slot of `gpu` is held, by acquiring and releasing all of them.
 async fn empty(client: &Client, slots: u32) {
     let all = client.concurrency("gpu").occupy(slots).timeout(PATIENCE);
     all.acquire().await.unwrap().release().await.unwrap();
@@ -72,7 +73,7 @@ async fn a_rate_limit_take_has_one_event_and_no_release_event() {
         .await
         .unwrap();
     client.rate_limit(["api", "mail"]).acquire().await.unwrap();
-    // Events come in order, so the event of this release comes after all events of the take.
+    // Events are ordered, so this release is reported after all events of the take.
     empty(&client, 1).await;
     let ended = |told: &[Event]| {
         let last = told.last().map(|event| &event.kind);
@@ -120,7 +121,7 @@ async fn a_scope_that_an_outer_timeout_cancels_releases_its_slots() {
     let ended = tokio::time::timeout(Duration::from_millis(200), scope).await;
     assert!(ended.is_err());
     empty(&client, 2).await;
-    // A guard that outlives the scope knows that its slots are lost.
+    // A guard that outlives the scope reports its slots as lost.
     let kept = kept.lock().unwrap().take().unwrap();
     assert_eq!(kept.state(), Belief::Lost);
     assert_eq!(kept.check(), Err(Loss::Closed));

@@ -1,5 +1,5 @@
-//! Requests of an embedded client. An API server would accept and refuse the same ones. Tested by `tests/embedded.rs`, with
-//! the same test bodies as for a cluster.
+//! The [`Store`] implementation of [`Embedded`]. It accepts and rejects the same requests as an API
+//! server.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -26,10 +26,11 @@ use sluice_core::{LimitKind, LimitSpec, Mention, Name, Span, Uid};
 /// Name of the only user.
 const USER: &str = "embedded";
 
-/// The namespace, as a name of the ledger.
+/// [`NAMESPACE`] as a ledger [`Name`].
 static OWN_NAMESPACE: LazyLock<Name> = LazyLock::new(|| NAMESPACE.into());
 
-/// What the last claim asked for. The next claim often asks for the same, and then need not be parsed again.
+/// The most recently parsed request. Consecutive claims are often identical, and then need no
+/// parsing.
 #[derive(Debug)]
 pub(super) struct LastAsked {
     slots: Vec<ClaimSlots>,
@@ -53,26 +54,26 @@ impl LastAsked {
     }
 }
 
-/// Checks the spec of a claim as an API server would.
+/// Validates a claim spec as an API server would.
 fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
     let invalid = |why: &str| Err(StoreError::Invalid(why.to_owned()));
     if spec.slots.is_empty() && spec.locks.is_empty() {
-        return invalid("it asks for nothing");
+        return invalid("no slots or locks are requested");
     }
     if spec.kind == ClaimKind::RateLimit && !spec.locks.is_empty() {
-        return invalid("a rate limit takes no locks");
+        return invalid("a rate limit request cannot include locks");
     }
     if spec.pod_ref.is_some() {
-        return invalid("there are no pods in an embedded client");
+        return invalid("an embedded client does not support pod-bound claims");
     }
     let lease = spec.lease_duration_seconds;
     if lease.is_some_and(|lease| lease < MIN_LEASE_DURATION_SECONDS) {
-        return invalid("its lease is too short");
+        return invalid("the lease is too short");
     }
     Ok(())
 }
 
-/// A new claim, with its place in the queue.
+/// Validates a new claim and assigns its UID and arrival time, which determine its queue position.
 pub(super) fn row(world: &mut World, claim: NewClaim) -> Result<Box<Row>, StoreError> {
     check(&claim.spec)?;
     let namespace = Name::clone(&OWN_NAMESPACE);
@@ -85,10 +86,11 @@ pub(super) fn row(world: &mut World, claim: NewClaim) -> Result<Box<Row>, StoreE
         }
     };
     let mut wants = wants_of(&claim.spec, mentions);
-    // Ticks are whole milliseconds, and the wait begins within one. One more keeps it from ending early.
+    // Ticks are whole milliseconds and the wait starts partway through one. Add one so that it
+    // never times out early.
     let patience = wants.timeout.filter(|timeout| *timeout > Span(0));
     wants.timeout = patience.map(|it| it.plus(Span(1))).or(wants.timeout);
-    // Of two claims that arrive in the same microsecond, the first has the lower number.
+    // The UID breaks ties between claims that arrive in the same microsecond.
     let uid = uid_of(world.next_uid());
     let arrival = world.now().server;
     let name = Name::from(claim.name);
@@ -96,7 +98,7 @@ pub(super) fn row(world: &mut World, claim: NewClaim) -> Result<Box<Row>, StoreE
     Ok(Box::new(row))
 }
 
-/// A number as sixteen digits, so that the texts sort like the numbers.
+/// Formats a number as 16 digits, so that UIDs sort numerically.
 fn uid_of(number: u64) -> Uid {
     let mut digits = [b'0'; 16];
     let mut left = number;
@@ -111,24 +113,25 @@ fn not_found(name: &str) -> StoreError {
     StoreError::NotFound(format!("claim {name}"))
 }
 
-/// Checks a renewal: its number is higher than the last one, but not by too much, and the claim may still be held.
+/// Validates a renewal: the sequence number must increase by at most [`MAX_SEQ_STEP`], and the
+/// claim must still be active.
 fn check_renewal(row: &Row, seq: i64) -> Result<(), StoreError> {
     let refused = |why: &str| Err(StoreError::Refused(why.to_owned()));
     let last = row.spec.renew.seq;
     if seq <= last || seq > last.saturating_add(MAX_SEQ_STEP) {
-        return refused("renew.seq goes forward, by at most 1,000");
+        return refused("renew.seq must increase, by at most 1,000");
     }
     if row.spec.release {
-        return refused("it was released");
+        return refused("the claim has been released");
     }
     if row.phase().is_final() {
-        return refused("it has ended");
+        return refused("the claim is in a final phase");
     }
     Ok(())
 }
 
 impl Embedded {
-    /// Changes a claim if its UID and session match and it passes the check. Returns the changed claim.
+    /// Updates a claim if its UID and session match and `check` passes. Returns the updated claim.
     fn update(
         &self,
         at: &ClaimAt,
@@ -138,7 +141,7 @@ impl Embedded {
         self.shared.with(|world| {
             let row = world.named(&at.name).ok_or_else(|| not_found(&at.name))?;
             if row.view.uid.as_str() != at.uid || row.spec.session != at.session {
-                let why = "its uid or session is another";
+                let why = "the claim's uid or session does not match";
                 return Err(StoreError::Refused(why.to_owned()));
             }
             check(row)?;

@@ -1,4 +1,4 @@
-//! A claim of an embedded client, as an API server would store it.
+//! The embedded server's representation of a claim.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -14,7 +14,7 @@ use sluice_core::{
     RequestText, RequestView, Span, Uid, Version, Wants, server,
 };
 
-/// One claim.
+/// A claim, with the state that an API server would store.
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) view: RequestView,
@@ -24,19 +24,19 @@ pub(super) struct Row {
     /// The queue position that the ledger reported together with `message`.
     pub(super) ahead: Option<u32>,
     granted_at: Option<Micros>,
-    /// How many fencing tokens its grant has.
+    /// Number of fencing tokens in the grant.
     uses: u32,
-    /// The holder, if it is in this process. Its claim is then renewed by the world.
+    /// The in-process holder, if any. The server renews the claim on its behalf.
     pub(super) holder: Option<Arc<dyn Holder>>,
 }
 
-/// What every claim has in common.
+/// Empty values that all claims share.
 static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Default::default);
 static LABELS: LazyLock<Arc<BTreeMap<Name, Name>>> = LazyLock::new(Default::default);
 static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(|| Arc::new([]));
 
 impl Row {
-    /// A new claim, which waits.
+    /// Creates a pending claim.
     pub(super) fn new(
         uid: Uid,
         namespace: Name,
@@ -46,7 +46,7 @@ impl Row {
         arrival: Micros,
     ) -> Self {
         let claim = ClaimView {
-            // No reuse: each acquisition is decided in memory anyway.
+            // Reuse gains nothing when each acquisition is decided in memory.
             reuse: None,
             ..claim_view(&spec, &SlotClaimStatus::default(), &namespace)
         };
@@ -92,18 +92,18 @@ impl Row {
         claim.map_or(ClaimPhase::Released, |claim| claim.phase)
     }
 
-    /// Copies the changes of the spec to the ledger's view.
+    /// Propagates spec changes to the ledger's view.
     pub(super) fn reflect(&mut self) {
         let Some(claim) = &mut self.view.claim else {
             return;
         };
         claim.seq = u64::try_from(self.spec.renew.seq).unwrap_or(0);
         claim.release = self.spec.release;
-        // A claim that is released while it waits counts as being deleted.
+        // A claim that is released while pending counts as being deleted.
         self.view.deleting = claim.phase == ClaimPhase::Pending && claim.release;
     }
 
-    /// Applies a write of the status. False if its preconditions do not hold.
+    /// Applies a status write. Returns `false` if its preconditions fail.
     pub(super) fn apply(&mut self, action: ClaimAction) -> bool {
         let granted = match &action {
             ClaimAction::Grant { at, uses, .. } => Some((*at, *uses)),
@@ -132,13 +132,13 @@ impl Row {
         true
     }
 
-    /// The leases that the claim was granted.
+    /// Returns the granted leases.
     pub(super) fn leases(&self) -> &[GrantedLease] {
         let granted = self.view.granted.as_ref();
         granted.map_or(&[], |granted| &granted.leases)
     }
 
-    /// The claim as a client reads it.
+    /// Returns the claim as a client would read it.
     pub(super) fn read(&self) -> ClaimVersion {
         ClaimVersion {
             name: self.view.name.to_string(),

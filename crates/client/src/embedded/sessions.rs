@@ -1,6 +1,6 @@
-//! The changed claims that watches still have to show. Each claim is listed once, however often it changed.
+//! Pending watch notifications for each session.
 //!
-//! Bounded by the number of claims.
+//! Changes to the same claim are coalesced, so the size is bounded by the number of claims.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use tokio::sync::Notify;
 
 use super::row::Row;
 
-/// Sessions that are watched.
+/// The watched sessions.
 #[derive(Debug, Default)]
 pub(super) struct Sessions(HashMap<String, Session>);
 
-/// A session that is watched.
+/// A watched session.
 #[derive(Debug, Default)]
 struct Session {
     /// Names of the claims that changed, with their UIDs.
@@ -22,18 +22,18 @@ struct Session {
 }
 
 impl Sessions {
-    /// A session is watched from now on.
+    /// Starts watching a session, and returns the notifier for its changes.
     pub(super) fn open(&mut self, session: &str) -> Arc<Notify> {
         let session = self.0.entry(session.to_owned()).or_default();
         Arc::clone(&session.wake)
     }
 
-    /// A session is not watched any more.
+    /// Stops watching a session.
     pub(super) fn close(&mut self, session: &str) {
         self.0.remove(session);
     }
 
-    /// A claim has changed, or is gone.
+    /// Records that a claim was changed or deleted.
     pub(super) fn note(&mut self, row: &Row) {
         if row.holder.is_none()
             && let Some(session) = self.0.get_mut(&row.spec.session)
@@ -44,7 +44,7 @@ impl Sessions {
         }
     }
 
-    /// The claims that have changed since the last call.
+    /// Returns the claims that have changed since the last call.
     pub(super) fn take(&mut self, session: &str) -> BTreeMap<String, String> {
         let session = self.0.get_mut(session);
         session

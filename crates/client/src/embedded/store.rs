@@ -1,6 +1,6 @@
-//! The store of an embedded client: requests are function calls, and a thread of its own handles deadlines.
+//! The embedded store: requests are function calls, and a dedicated thread handles deadlines.
 //!
-//! The requests are in `requests`, `at_once` (decided during the caller's call), `watch` and `look`.
+//! The requests are implemented in `requests`, `in_process`, `watch` and `limit_status`.
 
 use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
@@ -15,13 +15,13 @@ use sluice_core::{LimitKind, LimitSpec, Micros, Now, Tick};
 
 /// Namespace of all embedded limits, locks and claims.
 pub(super) const NAMESPACE: &str = "embedded";
-/// Longest that the thread sleeps without looking whether it is still needed.
+/// Maximum time that the timer thread sleeps before checking whether it is still needed.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// Limits, locks and claims of one process.
+/// An in-process store of limits, locks and claims.
 ///
-/// [`Client::embedded`] creates one together with a client. To change limits later, or to share it among clients, create it
-/// first and give it to [`ClientBuilder::store`]:
+/// [`Client::embedded`] creates one together with a client. To change limits later, or to share the
+/// store among clients, create it first and pass it to [`ClientBuilder::store`]:
 ///
 /// ```
 /// use sluice::client::{Client, Embedded};
@@ -41,7 +41,7 @@ pub struct Embedded {
     pub(super) shared: Arc<Shared>,
 }
 
-/// What its callers, its thread and its watches share.
+/// State shared by callers, the timer thread and watches.
 pub(super) struct Shared {
     inner: Mutex<Inner>,
     wake: Condvar,
@@ -49,10 +49,10 @@ pub(super) struct Shared {
     started_at: Duration,
 }
 
-/// The world, and when its thread looks at it next.
+/// The server and the timer thread's state.
 pub(super) struct Inner {
     pub(super) world: World,
-    /// When the thread wakes by itself.
+    /// When the timer thread will wake unless it is notified.
     sleeps_until: Tick,
     closed: bool,
 }
@@ -95,7 +95,8 @@ impl Embedded {
         Ok(Self { shared })
     }
 
-    /// Changes the number of slots of a limit. Lowering it below what is held takes nothing from its holders.
+    /// Changes the number of slots of a limit. Lowering it below the number held does not revoke
+    /// any slots.
     pub fn set_slots(&self, key: &str, slots: u32) -> Result<(), EmbeddedError> {
         let slots = u64::from(slots);
         self.change(key, |spec| spec.capacity = slots)
@@ -107,8 +108,9 @@ impl Embedded {
         self.change(key, |now| *now = spec)
     }
 
-    /// Lets a single request take up to `most` slots of a limit whose spec is from [`by_minute`](super::by_minute), though
-    /// it has fewer at once. `None`: the limit refuses such requests, as all others do.
+    /// Allows a single request to take up to `most` slots of a [`by_minute`](super::by_minute)
+    /// limit, even though that exceeds its burst. With `None`, the limit denies such requests like
+    /// any other.
     #[doc(hidden)]
     pub fn set_most(&self, key: &str, most: Option<u32>) -> Result<(), EmbeddedError> {
         let at = place(LimitKind::Limit, key)?;
@@ -159,7 +161,8 @@ impl Shared {
         }
     }
 
-    /// Runs `work` on the world, lets the ledger decide, and tells the holders that have lost their slots.
+    /// Runs `work` on the server, applies the ledger's effects, and notifies holders that lost
+    /// their slots.
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut World) -> T) -> T {
         let settled = |world: &mut World| {
             if world.is_put_off() {
@@ -170,7 +173,7 @@ impl Shared {
         self.with_after(settled, |_, done| done)
     }
 
-    /// The same, and then runs `after` to read what the ledger has decided.
+    /// Like [`Self::with`], but then runs `after` to read the ledger's decision.
     pub(super) fn with_after<T, U>(
         &self,
         work: impl FnOnce(&mut World) -> T,
@@ -184,7 +187,7 @@ impl Shared {
         done
     }
 
-    /// Locks the world, and sets its time to now.
+    /// Locks the server and advances its clock to the current time.
     pub(super) fn enter(&self) -> MutexGuard<'_, Inner> {
         let mut inner = self.lock();
         let now = self.now();
@@ -192,7 +195,7 @@ impl Shared {
         inner
     }
 
-    /// Wakes the thread if it would sleep too long, and unlocks.
+    /// Unlocks the server, waking the timer thread if the next deadline has moved earlier.
     pub(super) fn leave(&self, mut inner: MutexGuard<'_, Inner>) -> Losses {
         let losses = inner.world.take_losses();
         let deadline = inner.world.deadline();
@@ -204,14 +207,14 @@ impl Shared {
     }
 }
 
-/// Tells the holders that have lost their slots. Call this after the world is unlocked.
+/// Notifies holders that lost their slots. The server must be unlocked.
 pub(super) fn tell(losses: Losses) {
     for (holder, loss) in losses {
         holder.lost(loss);
     }
 }
 
-/// Runs the world at its deadlines, for as long as the store is in use.
+/// The timer thread: runs the server at its deadlines until the store is dropped.
 fn keep_time(shared: &Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let mut inner = shared.lock();

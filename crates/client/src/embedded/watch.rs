@@ -1,4 +1,4 @@
-//! Watches of an embedded client: each session is shown the claims that are its own.
+//! Per-session claim watches for the embedded store.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::store::Shared;
 use crate::store::Watched;
 use sluice_core::Uid;
 
-/// The changes of this session's claims, from now on.
+/// Streams all future changes to this session's claims.
 pub(super) fn of(shared: &Arc<Shared>, session: &str) -> BoxStream<'static, Watched> {
     let wake = shared.with(|world| world.sessions.open(session));
     let watch = Watch {
@@ -34,7 +34,7 @@ pub(super) fn of(shared: &Arc<Shared>, session: &str) -> BoxStream<'static, Watc
     .boxed()
 }
 
-/// What a watch has still to show.
+/// A watch and its undelivered events.
 struct Watch {
     shared: Arc<Shared>,
     session: String,
@@ -54,7 +54,7 @@ impl Watch {
                 let over = refused(row).then(|| row.view.uid.clone());
                 ready.push_back(Watched::Version(Box::new(row.read())));
                 if let Some(uid) = over {
-                    // The client has seen how the claim ended. A report of its deletion would hide that.
+                    // The client has observed the final phase. A deletion event would mask it.
                     world.discard(&uid);
                 }
             }

@@ -1,6 +1,7 @@
-//! What a store in the caller's own process can do in addition to a [`Store`](crate::Store): decide immediately, on the
-//! thread that asks. An acquisition that is granted this way needs no task, no watch and no renewal. One that has to
-//! wait continues like any other.
+//! The synchronous extension of [`Store`](crate::Store) for stores in the caller's process.
+//!
+//! Such a store decides immediately, on the calling thread. An acquisition that is granted this way
+//! needs no task, watch or renewal. One that has to wait falls back to the normal path.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -11,61 +12,61 @@ use crate::data::{Loss, Token};
 use sluice_api::claim::SlotClaimSpec;
 use sluice_core::Uid;
 
-/// The holder of a claim in this process. It is told when the claim is lost.
+/// An in-process holder, which is notified when its claim is lost.
 pub trait Holder: Debug + Send + Sync {
-    /// The claim is lost.
+    /// Called when the claim is lost.
     fn lost(&self, loss: Loss);
 }
 
-/// The id of a claim that is held in the same process.
+/// The id of a claim that is held in-process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DirectId(pub(crate) Uid);
 
 impl DirectId {
-    /// UID of the claim.
+    /// Returns the UID of the claim.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
 }
 
-/// The store's immediate answer to a new claim.
+/// The store's immediate response to a new claim.
 #[derive(Debug)]
 pub enum AtOnce {
-    /// The claim is granted, and lasts until the process gives it back.
+    /// The claim is granted, and lasts until the process releases it.
     Granted(DirectId),
-    /// The claim waits or was refused. The caller has to call [`Direct::let_go`], and then follow the claim like any
-    /// other. The spec of the claim is returned.
+    /// The claim is pending or was rejected; its spec is returned. The caller must call
+    /// [`Direct::let_go`], and then track the claim like any other.
     Waits(DirectId, Box<SlotClaimSpec>),
 }
 
-/// What a request takes from the rate of a limit.
+/// The slots that a request takes from a rate limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Take {
-    /// The limit's key, with the worker if there is one.
+    /// The limit's key, including the worker if there is one.
     pub limit: String,
-    /// How many slots the caller has named.
+    /// Number of slots that the caller requested.
     pub named: u32,
-    /// How many slots it takes: those, and what the process owed or had to its credit.
+    /// Number of slots actually taken: `named`, adjusted by the process's debt or credit.
     pub slots: u32,
 }
 
-/// How a limit serves requests for more slots than it has at once.
+/// The bounds of a limit that accepts requests larger than its burst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// How many slots it has at once.
+    /// The burst size.
     pub at_once: u32,
-    /// The largest request.
+    /// The maximum request size.
     pub most: u32,
 }
 
-/// A store that decides immediately, on the thread that asks.
+/// A store that decides immediately, on the calling thread.
 ///
 /// ```
 /// use sluice::client::{Embedded, Loss, in_process::{AtOnce, Direct as _, Holder}, store::NewClaim};
 ///
 /// #[derive(Debug)]
-/// struct Says;
-/// impl Holder for Says {
+/// struct LogLoss;
+/// impl Holder for LogLoss {
 ///     fn lost(&self, loss: Loss) {
 ///         eprintln!("{loss}");
 ///     }
@@ -75,16 +76,16 @@ pub struct Pace {
 /// let claim = || -> Result<_, Box<dyn std::error::Error>> {
 ///     let spec = serde_json::from_str(r#"{"session": "a1b2", "slots": [{"limit": "matlab"}]}"#)?;
 ///     let claim = NewClaim { name: "build-7".into(), spec };
-///     match embedded.claim(claim, std::sync::Arc::new(Says))? {
+///     match embedded.claim(claim, std::sync::Arc::new(LogLoss))? {
 ///         AtOnce::Granted(id) => Ok(id),
-///         AtOnce::Waits(..) => Err("it waits".into()),
+///         AtOnce::Waits(..) => Err("not granted".into()),
 ///     }
 /// };
 /// let id = claim()?;
 /// assert_eq!(embedded.tokens(&id)[0].key, "matlab");
 /// embedded.give_back(&id);
 /// assert!(embedded.tokens(&id).is_empty());
-/// let left = embedded.let_go(&claim()?);     // another process can go on with it by its name
+/// let left = embedded.let_go(&claim()?);     // another holder can resume it by name
 /// assert_eq!(left.map(|claim| claim.name).as_deref(), Some("build-7"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -92,30 +93,31 @@ pub trait Direct: Debug + Send + Sync {
     /// Creates a claim.
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError>;
 
-    /// Tokens of what the claim holds.
+    /// Returns the fencing tokens of the claim.
     fn tokens(&self, id: &DirectId) -> Vec<Token>;
 
-    /// Gives the claim back.
+    /// Releases the claim.
     fn give_back(&self, id: &DirectId);
 
-    /// Leaves the claim to its lease: from now on it is like any other claim of the store. A claim that was refused is
-    /// gone after this call.
+    /// Converts the claim to an ordinary one that depends on its lease. A rejected claim is deleted
+    /// by this call.
     fn let_go(&self, id: &DirectId) -> Option<ClaimVersion>;
 
-    /// How a limit serves a request for more slots than it has at once; `None` if it refuses such requests.
+    /// Returns the bounds of a limit that accepts requests larger than its burst, or `None` if it
+    /// denies them.
     fn pace(&self, limit: &str) -> Option<Pace> {
         let _ = limit;
         None
     }
 
-    /// The least time until a request is let through that takes more slots than there are at once.
+    /// Returns a lower bound on the time until a request larger than the burst is admitted.
     fn least_wait(&self, takes: &[Take]) -> Duration {
         let _ = takes;
         Duration::ZERO
     }
 
-    /// Uses up the other slots of such a request, once it has taken those that there are at once. Returns when it is let
-    /// through.
+    /// Charges the remaining slots of such a request after it has taken the burst. Returns the
+    /// delay until it is admitted.
     fn let_through(&self, takes: &[Take]) -> Duration {
         let _ = takes;
         Duration::ZERO

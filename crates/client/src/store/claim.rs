@@ -1,28 +1,28 @@
-//! Claims as a store receives and returns them: created, read, written and watched. Tested with the stores.
+//! The claim types that a store accepts and returns.
 
 use std::sync::Arc;
 
 use sluice_api::claim::{SlotClaim, SlotClaimSpec, SlotClaimStatus};
 
-/// A claim, as it was read.
+/// One version of a claim, as read from a store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClaimVersion {
-    /// Its name.
+    /// Name of the claim.
     pub name: String,
-    /// Its UID.
+    /// UID of the claim.
     pub uid: String,
-    /// Grows with every change of the claim.
+    /// The resource version, which increases with every change.
     pub version: u64,
-    /// It is being deleted.
+    /// Whether the claim is being deleted.
     pub deleting: bool,
-    /// Its spec.
+    /// Spec of the claim.
     pub spec: SlotClaimSpec,
-    /// Its status.
+    /// Status of the claim.
     pub status: SlotClaimStatus,
 }
 
 impl ClaimVersion {
-    /// What a write to this claim checks: the claim, and its present session.
+    /// Returns the preconditions for a write to this claim in its current session.
     pub(crate) fn at(&self) -> ClaimAt {
         ClaimAt {
             name: self.name.clone(),
@@ -31,7 +31,7 @@ impl ClaimVersion {
         }
     }
 
-    /// Whether the claim has ended, or is being released or deleted.
+    /// Returns whether the claim is in a final phase, or is being released or deleted.
     pub(crate) fn is_ending(&self) -> bool {
         self.spec.release || self.deleting || self.status.phase.is_final()
     }
@@ -52,56 +52,57 @@ impl From<SlotClaim> for ClaimVersion {
     }
 }
 
-/// A claim that is to be created; the label `sluice.dev/session` is that of its spec.
+/// A claim to create. Its `sluice.dev/session` label is taken from the spec.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewClaim {
-    /// Its name.
+    /// Name of the claim.
     pub name: Arc<str>,
-    /// Its spec. Boxed, because a claim is passed on through many calls.
+    /// Spec of the claim. Boxed, because it is moved through many calls.
     pub spec: Box<SlotClaimSpec>,
 }
 
-/// The claim that a write is for. The server checks all of these fields.
+/// The target of a write. The server checks all of these fields as preconditions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClaimAt {
-    /// Its name.
+    /// Name of the claim.
     pub name: String,
-    /// Its UID.
+    /// UID of the claim.
     pub uid: String,
-    /// Its session.
+    /// The session that owns the claim.
     pub session: String,
 }
 
-/// A takeover of a claim: it replaces the session, and renews the claim.
+/// A compare-and-swap takeover, which replaces a claim's session and renews it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swap {
-    /// The claim, with its former session.
+    /// The claim, with its previous session.
     pub at: ClaimAt,
-    /// Number of the claim's last renewal. The server checks this number, and that the claim was not released.
+    /// Sequence number of the last renewal. The server checks it, and that the claim has not been
+    /// released.
     pub seq: i64,
-    /// The version that was read. A store checks it too, if it can.
+    /// The version that was read. The store checks it too, if it can.
     pub version: u64,
-    /// The new session, also for the label.
+    /// The new session, for both the spec and the label.
     pub session: String,
-    /// Number of the renewal that is part of the takeover.
+    /// Sequence number of the renewal that accompanies the takeover.
     pub new_seq: i64,
 }
 
-/// What a watch of a session shows.
+/// An event from a session's claim watch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Watched {
-    /// A version of a claim of that session. Older ones may come after newer ones.
+    /// A version of one of the session's claims. Versions may arrive out of order.
     Version(Box<ClaimVersion>),
-    /// A claim is gone, or has another session.
+    /// A claim was deleted or moved to another session.
     Gone {
-        /// Its name.
+        /// Name of the claim.
         name: String,
-        /// Its UID.
+        /// UID of the claim.
         uid: String,
     },
-    /// The watch has started, maybe again, and has shown all claims that exist. Claims that it has not shown have to be
-    /// read.
+    /// The watch has started or restarted, and has delivered all existing claims. Any claim that it
+    /// did not deliver must be read directly.
     Caught,
-    /// The watch does not work at the moment, and tries again by itself.
+    /// The watch has failed and will retry automatically.
     Broken(String),
 }

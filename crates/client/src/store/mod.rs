@@ -1,14 +1,14 @@
-//! Everything that the SDK asks of a server, as plain data.
+//! The SDK's interface to a server, in plain data.
 //!
-//! One implementation is [`Cluster`](crate::Cluster), for an API server. Another has a ledger in the same process. A store
-//! sends each request once and never repeats it by itself. If it does not know whether a request was applied, it says so
-//! ([`StoreError::Unknown`]). It decides nothing. Tests wrap a store to lose answers.
+//! [`Cluster`](crate::Cluster) implements it for an API server, and the embedded store with an
+//! in-process ledger. A store makes no decisions and never retries. If it cannot tell whether a
+//! request was applied, it returns [`StoreError::Unknown`]. Tests wrap a store to drop responses.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `claim` | claims, as they are created, read, written and watched |
-//! | `at_once` | what a store in the same process can do in addition |
-//! | `why` | why a request is not granted, in words and as values |
+//! | `claim` | the claim types for creates, reads, writes and watches |
+//! | `in_process` | the synchronous extension for in-process stores |
+//! | `explain` | why a request is not granted, as a message and as values |
 
 pub mod at_once;
 mod claim;
@@ -27,40 +27,41 @@ pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 pub(crate) use at_once::{AtOnce, Direct, DirectId, Holder, Pace, Take};
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 
-/// Why a request failed, or why its result is not known.
+/// An error from a store request, including an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// There is an object of that name already.
-    #[error("exists already: {0}")]
+    /// An object with that name already exists.
+    #[error("already exists: {0}")]
     Exists(String),
-    /// The object, or its kind, or its namespace, does not exist.
+    /// The object, its kind or its namespace does not exist.
     #[error("does not exist: {0}")]
     NotFound(String),
-    /// A precondition or a rule of the server did not hold: the request was not applied.
-    #[error("refused: {0}")]
+    /// A precondition or validation rule failed. The request was not applied.
+    #[error("rejected: {0}")]
     Refused(String),
     /// The object is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// The caller is not allowed to do this: the request was not applied.
+    /// The caller does not have permission. The request was not applied.
     #[error("forbidden: {0}")]
     Forbidden(String),
-    /// The server is overloaded and has not looked at the request: the request was not applied.
+    /// The server is overloaded. The request was not applied.
     #[error("the server is overloaded: {why}")]
     Busy {
         /// The server's message.
         why: String,
-        /// For how long it wants to be left alone.
+        /// How long to wait before the next request.
         pause: Duration,
     },
-    /// There was no answer, or an unclear one: the request may be applied, now or later.
-    #[error("no answer: {0}")]
+    /// There was no response, or an ambiguous one. The request may have been applied, or may still
+    /// be.
+    #[error("no response: {0}")]
     Unknown(String),
 }
 
 impl StoreError {
-    /// For how long the server wants to be left alone; zero if it has not said so.
+    /// Returns the delay that the server requested before the next request, or zero.
     pub(crate) fn pause(&self) -> Duration {
         match self {
             Self::Busy { pause, .. } => *pause,
@@ -69,7 +70,7 @@ impl StoreError {
     }
 }
 
-/// A server that keeps claims of one namespace.
+/// A server that stores the claims of one namespace.
 ///
 /// ```
 /// use futures::StreamExt as _;
@@ -77,14 +78,14 @@ impl StoreError {
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let store = Embedded::new([("matlab", 1)])?;
-/// let mut shown = store.watch("a1b2");
-/// assert_eq!(shown.next().await, Some(Watched::Caught));     // there is no claim yet
+/// let mut watch = store.watch("a1b2");
+/// assert_eq!(watch.next().await, Some(Watched::Caught));     // there is no claim yet
 /// let spec: Box<sluice::api::claim::SlotClaimSpec> = serde_json::from_str(r#"{"session": "a1b2", "slots": [{"limit": "matlab"}]}"#)?;
 /// let claim = store.create(&NewClaim { name: "build-7".into(), spec: spec.clone() }).await?;
 /// assert_eq!(claim.status.grants[0].key, "matlab");
 /// let at = ClaimAt { name: claim.name, uid: claim.uid, session: "a1b2".to_owned() };
 /// assert_eq!(store.renew(&at, 1, None).await?.spec.renew.seq, 1);
-/// assert!(store.renew(&at, 1, None).await.is_err());         // every try has a number of its own
+/// assert!(store.renew(&at, 1, None).await.is_err());         // each attempt needs a new number
 /// let version = store.get("build-7").await?.map_or(0, |claim| claim.version);
 /// let swap = Swap { at: at.clone(), seq: 1, version, session: "c3d4".to_owned(), new_seq: 2 };
 /// assert_eq!(store.adopt(&swap).await?.spec.session, "c3d4");
@@ -104,21 +105,23 @@ impl StoreError {
 /// ```
 #[async_trait]
 pub trait Store: Debug + Send + Sync + 'static {
-    /// The namespace its claims are in.
+    /// Returns the namespace of the claims.
     fn namespace(&self) -> &str;
 
-    /// Where its claims are, if other processes can reach them too: stores with the same address have the same claims.
+    /// Returns the store's address, if other processes can reach it. Stores with the same address
+    /// have the same claims.
     fn address(&self) -> Option<String> {
         None
     }
 
-    /// The name under which the server knows the caller. The SDK asks for it before each new claim, so a store caches it.
+    /// Returns the caller's authenticated user name. This is called before each new claim, so
+    /// implementations should cache it.
     async fn user(&self) -> Result<String, StoreError>;
 
     /// Creates a claim.
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError>;
 
-    /// Reads the present version of a claim, never an older one from a cache.
+    /// Reads the current version of a claim, bypassing any cache.
     async fn get(&self, name: &str) -> Result<Option<ClaimVersion>, StoreError>;
 
     /// Like [`Store::get`], but also returns the claim's queue position (`status.ahead`) if the
@@ -136,8 +139,10 @@ pub trait Store: Debug + Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Renews a claim with this number, on a connection that other requests cannot hold up. `copies`: how many acquisitions
-    /// need the claim at the same time from now on. Stores that decide each acquisition by itself ignore this number.
+    /// Renews a claim with sequence number `seq`, on a connection that other requests cannot block.
+    ///
+    /// `copies` is the number of concurrent acquisitions that need the claim from now on. Stores
+    /// that decide each acquisition separately ignore it.
     async fn renew(
         &self,
         at: &ClaimAt,
@@ -145,8 +150,10 @@ pub trait Store: Debug + Send + Sync + 'static {
         copies: Option<i32>,
     ) -> Result<ClaimVersion, StoreError>;
 
-    /// Renews a claim like [`Store::renew`], if its last renewal has the number `last`. A copy of this process, in a machine
-    /// that was copied, may have renewed it meanwhile. Stores that are never shared with a copy need no such check.
+    /// Like [`Store::renew`], but only if the sequence number of the last renewal is `last`.
+    ///
+    /// A copy of this process in a cloned VM may have renewed the claim in the meantime. Stores
+    /// that a copy cannot reach may skip the check.
     async fn renew_after(
         &self,
         at: &ClaimAt,
@@ -158,44 +165,44 @@ pub trait Store: Debug + Send + Sync + 'static {
         self.renew(at, seq, copies).await
     }
 
-    /// Takes over a claim: replaces its session, if the claim has not changed.
+    /// Takes over a claim by replacing its session, provided that the claim has not changed.
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError>;
 
-    /// Releases a claim: sets `spec.release`.
+    /// Releases a claim by setting `spec.release`.
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError>;
 
-    /// Releases a claim like [`Store::release`], if its last renewal has the number `last`.
+    /// Like [`Store::release`], but only if the sequence number of the last renewal is `last`.
     async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
         let _ = last;
         self.release(at).await
     }
 
-    /// Deletes the claim of this name, if it has this UID.
+    /// Deletes the named claim if its UID matches.
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError>;
 
-    /// Shows all claims of a session and their changes. The stream does not end.
+    /// Streams all claims of a session and their changes. The stream never ends.
     fn watch(&self, session: &str) -> BoxStream<'static, Watched>;
 
-    /// Creates a limit of this key; [`StoreError::Exists`] if there is one.
+    /// Creates a limit. Fails with [`StoreError::Exists`] if the key is in use.
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError>;
 
-    /// Creates a lock of this key; [`StoreError::Exists`] if there is one.
+    /// Creates a lock. Fails with [`StoreError::Exists`] if the key is in use.
     async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError>;
 
-    /// Reads the state of the limits and locks that a request names, as far as the caller is allowed to.
+    /// Reads the state of these limits and locks, as far as the caller has permission.
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus>;
 
-    /// Pause between two looks at a lock that a caller waits for.
+    /// Returns the poll interval for a lock that a caller is waiting for.
     fn look_pause(&self) -> Duration {
         Duration::from_millis(500)
     }
 
-    /// This store as one that decides immediately, on the caller's thread; `None` if it cannot do that.
+    /// Returns the synchronous interface of this store, if it can decide on the calling thread.
     fn direct(&self) -> Option<&dyn Direct> {
         None
     }
 
-    /// How long one request may take before it counts as unanswered.
+    /// Returns the timeout for a single request, after which its outcome is unknown.
     fn request_timeout(&self) -> Duration {
         Duration::from_secs(10)
     }

@@ -1,7 +1,9 @@
-//! Explains why a request is not granted: how much is held and by whom, and what does not exist. If that does not
-//! explain it, or may not be read, the controller's message on the claim is used (`crates/core/src/messages`).
+//! Explains why a request is not granted: the usage and holders of its limits, and which limits do
+//! not exist.
 //!
-//! Reads the state once, for a message, and decides nothing. Tested below and by `tests/sdk_bodies/acquiring.rs`.
+//! If the limits are unreadable or do not explain the wait, the controller's message on the claim
+//! is used instead (see `crates/core/src/messages`). The result is informational only. Also tested
+//! by `tests/sdk_bodies/acquiring.rs`.
 
 use std::time::Duration;
 
@@ -10,22 +12,23 @@ use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
 
-/// Most holders that a message names.
+/// Maximum number of holders listed in a message.
 const HOLDERS_TOLD: usize = 5;
-/// How long reading the state may take before the message is made without it.
+/// Timeout for reading the state, after which the message is built without it.
 const LOOK_PATIENCE: Duration = Duration::from_secs(2);
-/// The same for a server that has not answered yet.
+/// The shorter timeout for a server that has never responded.
 const FIRST_PATIENCE: Duration = Duration::from_secs(1);
-/// Name that is read if there is no claim yet. An empty name would ask for the list of all claims.
+/// Placeholder name to read if there is no claim yet. An empty name would list all claims.
 const NO_CLAIM: &str = "none";
-/// Within this time a controller writes the number of waiting requests to the status of a limit or lock.
+/// Time within which a running controller reports waiting requests in the status of a limit or
+/// lock.
 const COUNTED_WITHIN: Duration = Duration::from_secs(10);
-/// Within this time a controller grants free slots.
+/// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
-/// Part of the message if no controller is running.
-pub(crate) const UNANSWERED: &str = "no controller is responding (`sluice check` says more)";
+/// Message fragment for when no controller is running.
+pub(crate) const UNANSWERED: &str = "no controller is responding (run `sluice check` for details)";
 
-/// What the controller wrote on a claim.
+/// The controller's explanation in a claim's status.
 #[derive(Debug)]
 struct Said {
     reason: Reason,
@@ -33,8 +36,8 @@ struct Said {
     ahead: Option<u32>,
 }
 
-/// Explains why this request has not been granted after this wait, in words and as values. `claim` is the request's
-/// claim.
+/// Explains why a request is still not granted after `waited`, as a message and as values. `claim`
+/// is the name of its claim, if it has one.
 pub(crate) async fn look(
     store: &dyn Store,
     wanted: &[Wanted],
@@ -47,7 +50,7 @@ pub(crate) async fn look(
     (text, Obstacles { limits, ahead })
 }
 
-/// Like [`look`], but returns only the message, with holders shortened by [`abbreviate`].
+/// Like [`explain`], but returns only the message, with holders shortened by [`abbreviate`].
 pub(crate) async fn brief(
     store: &dyn Store,
     wanted: &[Wanted],
@@ -84,7 +87,7 @@ async fn read_state(
 async fn said(store: &dyn Store, claim: Option<&str>) -> Option<Said> {
     let (claim, ahead) = store.get_with_position(claim?).await.ok()??;
     if claim.status.phase == ClaimPhase::Granted {
-        // Another acquisition of this program has been granted the claim.
+        // The claim was granted to another acquisition of this client.
         return None;
     }
     let (reason, message) = (claim.status.reason, claim.status.message);
@@ -105,8 +108,8 @@ fn without_timeout_prefix(message: &str) -> &str {
     parts.map_or(message, |(_, cause)| cause)
 }
 
-/// Checks whether the server answers at all, or says why it does not. It reads this claim, which need not exist.
-/// `has_answered`: the server has answered before.
+/// Checks that the server responds by reading `claim`, which need not exist. `has_responded` is set
+/// if the server has responded before.
 pub(crate) async fn answers(
     store: &dyn Store,
     claim: &str,
@@ -120,12 +123,11 @@ pub(crate) async fn answers(
     match tokio::time::timeout(patience, store.get(claim)).await {
         Ok(Err(StoreError::Unknown(why))) => Err(why),
         Ok(_) => Ok(()),
-        Err(_) => Err("it is silent".to_owned()),
+        Err(_) => Err("request timed out".to_owned()),
     }
 }
 
-/// Reads the state of all these limits and locks. Also reads the first claims that hold them, for their descriptions of
-/// the holder.
+/// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
     let mut statuses = store.limit_statuses(wanted).await;
     let found = statuses
@@ -137,7 +139,7 @@ pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitS
     statuses
 }
 
-/// Adds the description of the holder from its claim, if the claim may be read.
+/// Fills in a holder's description from its claim, if the claim is readable.
 pub(crate) async fn own_words(store: &dyn Store, held_by: &mut HeldBy) {
     let Some(name) = held_by
         .claim
@@ -146,13 +148,13 @@ pub(crate) async fn own_words(store: &dyn Store, held_by: &mut HeldBy) {
     else {
         return;
     };
-    // If the claim may not be read, the message still has its name.
+    // If the claim is unreadable, the message still includes its name.
     if let Ok(Some(claim)) = store.get(name).await {
         held_by.holder = claim.spec.holder;
     }
 }
 
-/// Explains in words why a request has not been granted after this wait.
+/// Formats the explanation for a request that has waited for `waited`.
 fn detail(waited: Duration, statuses: &[LimitStatus], said: Option<&Said>) -> String {
     if let Some(said) = said
         && !explains(statuses, said.reason)
@@ -164,14 +166,14 @@ fn detail(waited: Duration, statuses: &[LimitStatus], said: Option<&Said>) -> St
         parts.push(UNANSWERED.to_owned());
     }
     if parts.is_empty() {
-        "what stands in the way cannot be read".to_owned()
+        "failed to read what is blocking the request".to_owned()
     } else {
         parts.join("; ")
     }
 }
 
-/// Whether no controller is running. A running one counts waiting requests within [`COUNTED_WITHIN`], and grants free
-/// slots within [`GRANTED_WITHIN`].
+/// Returns whether no controller appears to be running. A running controller counts waiting
+/// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`].
 fn is_unanswered(waited: Duration, statuses: &[LimitStatus]) -> bool {
     let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
     let uncounted = found.clone().any(|it| it.waiting == 0);
@@ -182,7 +184,7 @@ fn is_unanswered(waited: Duration, statuses: &[LimitStatus]) -> bool {
     waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free
 }
 
-/// Whether these statuses explain why a request waits, if the controller gives this reason.
+/// Returns whether the statuses alone explain the reason that the controller reported.
 fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
     let stops = |status: &LimitStatus| {
         status.missing || status.found.as_ref().is_some_and(|it| !it.idle.is_empty())
@@ -212,7 +214,7 @@ fn status(status: &LimitStatus) -> Option<String> {
     let held = match found.slots {
         Some(slots) if found.coming_back > 0 => {
             let used = found.held.saturating_add(found.coming_back);
-            format!("{used} of {slots} slots are used and come back with time")
+            format!("{used} of {slots} slots are used and refilling")
         }
         Some(slots) => format!("{} of {slots} slots are held", found.held),
         None if found.held == 0 => "not held".to_owned(),
@@ -223,8 +225,7 @@ fn status(status: &LimitStatus) -> Option<String> {
         holders(found),
         match found.waiting {
             0 => String::new(),
-            1 => ", 1 waits".to_owned(),
-            waiting => format!(", {waiting} wait"),
+            waiting => format!(", {waiting} waiting"),
         }
     ))
 }
@@ -279,7 +280,7 @@ mod tests {
         };
         assert_eq!(
             detail(SOON, &[limit(rated.clone())], None),
-            "limit api: 10 of 10 slots are used and come back with time, 1 waits"
+            "limit api: 10 of 10 slots are used and refilling, 1 waiting"
         );
         rated.held = 1;
         rated.coming_back = 9;
@@ -290,7 +291,7 @@ mod tests {
         });
         assert_eq!(
             detail(SOON, &[limit(rated)], None),
-            "limit api: 10 of 10 slots are used and come back with time, held by claim c (run 7), 1 waits"
+            "limit api: 10 of 10 slots are used and refilling, held by claim c (run 7), 1 waiting"
         );
     }
 
@@ -310,12 +311,12 @@ mod tests {
         };
         assert_eq!(
             detail(SOON, &[full, missing], None),
-            "limit api: 7 of 7 slots are held by pod p1, pod p2, pod p3, pod p4, pod p5 and 2 more, 2 wait; \
+            "limit api: 7 of 7 slots are held by pod p1, pod p2, pod p3, pod p4, pod p5 and 2 more, 2 waiting; \
              lock deploy does not exist"
         );
         assert_eq!(
             detail(SOON, &[], None),
-            "what stands in the way cannot be read"
+            "failed to read what is blocking the request"
         );
         let paused = limit(Found {
             idle: "is paused".to_owned(),
@@ -352,7 +353,7 @@ mod tests {
     fn the_controllers_message_is_used_if_statuses_explain_nothing() {
         let said = |reason: &str| Said {
             reason: Reason::parse(reason),
-            message: "the controller's word".to_owned(),
+            message: "the controller's message".to_owned(),
             ahead: None,
         };
         let full = Found {
@@ -372,12 +373,12 @@ mod tests {
             (limit(full.clone()), "WaitingForSlots", false),
             (limit(full.clone()), "SlotTimeout", false),
             (limit(full), "NamespaceFull", true),
-            // The request asks for more slots than the one that is free.
+            // The request needs more slots than the one that is free.
             (limit(half), "WaitingForSlots", true),
             (hidden.clone(), "WaitingForSlots", true),
         ] {
             let text = detail(SOON, std::slice::from_ref(&status), Some(&said(reason)));
-            assert_eq!(text == "the controller's word", told, "{reason}: {text}");
+            assert_eq!(text == "the controller's message", told, "{reason}: {text}");
         }
         assert_eq!(
             detail(SOON, &[hidden], None),

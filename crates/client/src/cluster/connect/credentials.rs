@@ -1,11 +1,12 @@
-//! The credentials that prove to a server who we are, and when they are renewed.
+//! Credential cache with refresh-ahead.
 //!
-//! - A plugin is run once in a process, for all connections with the same kubeconfig entry. It is run again before its answer
-//!   expires, and when the server refuses that answer.
-//! - Files are read again each minute, and when the server refuses the credentials in them.
-//! - Valid credentials are used while newer ones are obtained. If that fails, they are used until they expire.
+//! - An exec plugin runs once per process for all connections that share a kubeconfig entry. It
+//!   runs again before its credentials expire, and when the server rejects them.
+//! - Credential files are reread every minute, and when the server rejects their contents.
+//! - Valid credentials stay in use during a refresh. If the refresh fails, they are used until they
+//!   expire.
 //!
-//! Never sends anything to the server. Tested in `tests.rs`, with a server that wants newer credentials.
+//! This module never contacts the server.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::JoinHandle;
@@ -23,37 +24,39 @@ use super::given::{self, GivenError};
 use super::plugin::{self, PluginError};
 use crate::data::{CredentialsError, locked};
 
-/// A plugin's answer is renewed when a third of its lifetime is left, but not earlier than this before it expires.
+/// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
+/// before they expire.
 const LEAD_MAX: Duration = Duration::from_secs(300);
-/// How often files are read.
+/// How often credential files are reread.
 const READ_EVERY: Duration = Duration::from_secs(60);
-/// Timeout of a plugin that renews credentials. Its first run has no timeout, because it may wait for the user.
-const RENEWED_WITHIN: Duration = Duration::from_secs(60);
-/// Pause after a renewal that failed while the old credentials are still valid.
+/// Timeout for a plugin refresh. The first run has no timeout, because it may prompt the user.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay before retrying a failed refresh while the old credentials are still valid.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
-/// Pause after a failure, and after credentials that were refused although they were new.
+/// Minimum interval before another refresh after a failure, or after fresh credentials were
+/// rejected.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Most plugins that a process remembers.
+/// Maximum number of plugins cached per process.
 const PLUGINS_MAX: usize = 64;
 
-/// Receives the result of obtaining credentials.
+/// Receives the result of a refresh.
 type Answer = oneshot::Receiver<Result<(), CredentialsError>>;
 
-/// Why there are no credentials.
+/// The cause of a failed refresh.
 #[derive(Debug, thiserror::Error)]
 enum Reason {
     #[error(transparent)]
     Given(#[from] GivenError),
     #[error("credential plugin {0}")]
     Plugin(#[from] PluginError),
-    #[error("the credential plugin took longer than {} s", RENEWED_WITHIN.as_secs())]
+    #[error("the credential plugin timed out after {} s", REFRESH_TIMEOUT.as_secs())]
     Late,
-    #[error("the thread that obtains them could not be started: {0}")]
+    #[error("failed to start the credential refresh thread: {0}")]
     NoThread(std::io::Error),
 }
 
 fn broken() -> CredentialsError {
-    Reason::NoThread(std::io::Error::other("it has ended unexpectedly")).into()
+    Reason::NoThread(std::io::Error::other("the thread exited unexpectedly")).into()
 }
 
 impl From<Reason> for CredentialsError {
@@ -62,14 +65,14 @@ impl From<Reason> for CredentialsError {
     }
 }
 
-/// The credentials that are sent to a server.
+/// The credentials that are presented to the server.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Shown {
     pub(super) authorization: Option<HeaderValue>,
     pub(super) certificate: Option<Certificate>,
 }
 
-/// A client certificate and its key: PEM in base64, as kubeconfigs have it.
+/// A client certificate and its key, as base64-encoded PEM like in a kubeconfig.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Certificate {
     pub(super) certificate: String,
@@ -82,26 +85,26 @@ impl std::fmt::Debug for Certificate {
     }
 }
 
-/// Receives a notice before newer credentials are used.
+/// A listener that is notified before refreshed credentials are used.
 pub(crate) trait BeforeRenewal: Send + Sync {
-    /// Called before newer credentials are used. Both credentials are valid until the future has ended.
+    /// Called before `next` replaces `before`. Both stay valid until the future completes.
     fn renewed(self: Arc<Self>, before: Arc<Proof>, next: Arc<Proof>) -> BoxFuture<'static, ()>;
 }
 
-/// The credentials from one renewal to the next.
+/// One generation of credentials, used until the next refresh.
 #[derive(Debug)]
 pub(crate) struct Proof {
     pub(super) shown: Shown,
     since: Instant,
-    /// When the credentials are to be renewed (`due`), and when they expire (`over`).
+    /// When to refresh (`refresh_at`), and when the credentials expire (`expires_at`).
     due: Option<Timestamp>,
     over: Option<Timestamp>,
-    /// They were obtained because the server refused the ones before.
+    /// Whether they were obtained because the server rejected the previous ones.
     after_refusal: bool,
 }
 
 impl Proof {
-    /// Whether both are the same credentials for a server.
+    /// Returns whether both present the same credentials to the server.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.shown == other.shown
     }
@@ -112,11 +115,11 @@ enum Source {
     Plugin(Box<ExecConfig>),
 }
 
-/// The credentials of one user of a kubeconfig.
+/// The credentials of one kubeconfig user.
 pub(crate) struct Credentials {
     source: Source,
     inner: Mutex<Inner>,
-    /// Held while newer credentials are obtained, so that one task does it at a time.
+    /// Held during a refresh, so that only one task refreshes at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -127,12 +130,12 @@ struct Inner {
     told: Vec<Weak<dyn BeforeRenewal>>,
 }
 
-/// The credentials of plugins, by their entry in the kubeconfig. The key has the process id: a forked child runs the plugin
-/// again.
+/// Plugin credentials by kubeconfig entry. The key includes the process ID, so a forked child runs
+/// the plugin again.
 static PLUGINS: Mutex<Vec<(String, Arc<Credentials>)>> = Mutex::new(Vec::new());
 
 impl Credentials {
-    /// The credentials of this user. Users with the same plugin entry share them.
+    /// Returns the credentials of `user`. Users with the same plugin entry share them.
     pub(super) fn of(user: &AuthInfo) -> Arc<Self> {
         let Some(exec) = given::plugin(user) else {
             return Self::new(Source::Given(Box::new(user.clone())));
@@ -159,14 +162,14 @@ impl Credentials {
         })
     }
 
-    /// Registers a receiver of the notice before newer credentials are used. It is held weakly.
+    /// Registers a listener that is notified before refreshed credentials are used.
     pub(crate) fn tell(&self, listener: Weak<dyn BeforeRenewal>) {
         let told = &mut self.inner().told;
         told.retain(|listener| listener.strong_count() > 0);
         told.push(listener);
     }
 
-    /// Returns valid credentials. Renews them in the background when that is due.
+    /// Returns valid credentials, and starts a background refresh if one is due.
     pub(crate) async fn current(self: &Arc<Self>) -> Result<Arc<Proof>, CredentialsError> {
         if let Some(proof) = self.valid() {
             if self.due_in().is_some_and(|due| due.is_zero())
@@ -175,7 +178,7 @@ impl Credentials {
                 let this = Arc::clone(self);
                 tokio::spawn(async move {
                     if let Err(error) = this.obtain(turn, false).await {
-                        warn!(target: "sluice::client", %error, "credentials were not renewed");
+                        warn!(target: "sluice::client", %error, "failed to refresh credentials");
                     }
                 });
             }
@@ -188,7 +191,7 @@ impl Credentials {
         }
     }
 
-    /// How long until the credentials are to be renewed, if ever.
+    /// Returns the time until the next refresh, if one is scheduled.
     pub(crate) fn due_in(&self) -> Option<Duration> {
         let inner = self.inner();
         let due = inner.proof.as_ref()?.due?;
@@ -198,7 +201,7 @@ impl Credentials {
         Some(left.max(pause))
     }
 
-    /// Blocks until there are valid credentials.
+    /// Blocks until valid credentials are available.
     pub(super) fn ready(self: &Arc<Self>) -> Result<(), CredentialsError> {
         if self.valid().is_some() {
             return Ok(());
@@ -208,7 +211,7 @@ impl Credentials {
         answer.try_recv().unwrap_or_else(|_| Err(broken()))
     }
 
-    /// Waits until there are valid credentials. Unlike `current`, this needs no runtime of the caller's.
+    /// Waits until valid credentials are available. Unlike `current`, does not require a runtime.
     pub(super) async fn obtained(self: &Arc<Self>) -> Result<(), CredentialsError> {
         if self.valid().is_some() {
             return Ok(());
@@ -217,7 +220,7 @@ impl Credentials {
         answer.await.unwrap_or_else(|_| Err(broken()))
     }
 
-    /// Obtains valid credentials on a thread of its own. Gives up when the receiver was dropped.
+    /// Obtains valid credentials on a dedicated thread. Dropping the receiver cancels the refresh.
     fn ask_apart(self: &Arc<Self>) -> Result<(JoinHandle<()>, Answer), CredentialsError> {
         let this = Arc::clone(self);
         let (mut tell, answer) = oneshot::channel();
@@ -241,7 +244,8 @@ impl Credentials {
         Ok((asked.map_err(Reason::NoThread)?, answer))
     }
 
-    /// Newer credentials for a server that has refused these; `None` if there are no others.
+    /// Returns credentials to replace those that the server rejected, or `None` if there are no
+    /// others.
     pub(super) async fn instead_of(self: &Arc<Self>, refused: &Arc<Proof>) -> Option<Arc<Proof>> {
         if matches!(&self.source, Source::Given(user) if !given::changes(user)) {
             return None;
@@ -257,13 +261,13 @@ impl Credentials {
         match self.obtain(turn, true).await {
             Ok(next) => Some(next).filter(|next| next.shown != refused.shown),
             Err(error) => {
-                warn!(target: "sluice::client", %error, "the server refused the credentials, and there are no others");
+                warn!(target: "sluice::client", %error, "the server rejected the credentials, and refreshing them failed");
                 None
             }
         }
     }
 
-    /// The last credentials, valid or not.
+    /// Returns the latest credentials, even if they have expired.
     pub(super) fn last(&self) -> Option<Arc<Proof>> {
         self.inner().proof.clone()
     }
@@ -277,7 +281,8 @@ impl Credentials {
         held.filter(|proof| proof.over.is_none_or(|over| over > Timestamp::now()))
     }
 
-    /// Obtains newer credentials. If that fails, requests that waited for their turn meanwhile get the same error.
+    /// Refreshes the credentials. On failure, the requests that were waiting for the lock get the
+    /// same error.
     async fn obtain(
         &self,
         turn: OwnedMutexGuard<()>,
@@ -300,7 +305,8 @@ impl Credentials {
         };
         let (shown, until) = match asked {
             Ok(asked) => asked,
-            // The last credentials may still work: some programs remove the token file after the start.
+            // The previous credentials may still work: some applications delete the token file
+            // after startup.
             Err(_) if matches!(self.source, Source::Given(_)) && before.is_some() => {
                 let last = before.as_ref().map(|it| it.shown.clone());
                 (last.unwrap_or_default(), None)
@@ -341,14 +347,14 @@ impl Credentials {
     }
 }
 
-/// Runs a plugin. `first`: this is its first run, which has no timeout and may ask the user.
+/// Runs a plugin. The `first` run has no timeout and may prompt the user.
 async fn ask(exec: &ExecConfig, first: bool) -> Result<(Shown, Option<Timestamp>), Reason> {
-    debug!(target: "sluice::client", plugin = exec.command, "asks for credentials");
+    debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
     let running = plugin::run(exec, first);
     let given = match first {
         true => running.await?,
         false => {
-            let within = tokio::time::timeout(RENEWED_WITHIN, running).await;
+            let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
             within.map_err(|_| Reason::Late)??
         }
     };
@@ -360,8 +366,8 @@ async fn ask(exec: &ExecConfig, first: bool) -> Result<(Shown, Option<Timestamp>
     Ok((shown, given.expiration_timestamp.map(|until| until.0)))
 }
 
-/// When an answer is to be renewed, and when it expires. If it has expired already, two clocks differ: it is then used
-/// until the server refuses it.
+/// Returns when to refresh plugin credentials and when they expire. Credentials that have already
+/// expired indicate clock skew, and are used until the server rejects them.
 fn times(until: Option<Timestamp>) -> (Option<Timestamp>, Option<Timestamp>) {
     let now = Timestamp::now();
     let life = until.and_then(|until| Duration::try_from(until.duration_since(now)).ok());

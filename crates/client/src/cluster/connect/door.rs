@@ -1,9 +1,9 @@
-//! Sends requests to the API server with valid credentials. If the server refuses the credentials, the request is sent once
-//! more with newer ones.
+//! An HTTP client that authenticates each request, and retries once with refreshed credentials
+//! after a 401.
 //!
-//! An answer 401 means that the server did nothing, so it is safe to send the request again. A certificate belongs to a
-//! connection: with a new certificate, new requests get new connections, and requests under way keep theirs. Tested in
-//! `tests.rs`.
+//! A 401 means that the server did nothing, so the retry is safe. A client certificate is bound to
+//! a connection: after it rotates, new requests use a new connection pool and in-flight requests
+//! keep the old one.
 
 use std::cell::Cell;
 use std::sync::{Arc, Mutex};
@@ -25,38 +25,40 @@ use super::credentials::{Certificate, Credentials, Proof, Shown};
 use super::given::impersonation;
 use crate::data::locked;
 
-/// How long an abandoned request must have waited for its connection pool to be discarded.
+/// A request that is abandoned after waiting at least this long invalidates its connection pool.
 const STALE_AFTER: Duration = Duration::from_secs(2);
 
-/// The server did not answer in time.
+/// The server did not respond in time.
 #[derive(Debug, thiserror::Error)]
-#[error("{server} did not answer within {} s", .within.as_secs())]
+#[error("{server} did not respond within {} s", .within.as_secs())]
 struct Silent {
     server: http::Uri,
     within: Duration,
 }
 
-/// An answer of the server.
+/// A response from the API server.
 pub(super) type Answer = Response<Box<DynBody>>;
 
-/// Connections that use one certificate.
+/// A connection pool for one client certificate.
 type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, Answer, BoxError>>>;
 
 /// Connections to one server as one user.
 pub(crate) struct Door {
-    /// The configuration. Its credentials are in `credentials`, except for those of an auth provider.
+    /// The client configuration. Credentials live in `credentials` instead, except those of an auth
+    /// provider.
     config: Config,
     credentials: Arc<Credentials>,
-    /// The newest connections, and the certificate that they use.
+    /// The current connection pool and its certificate.
     newest: Mutex<Option<(Option<Certificate>, Connections)>>,
-    /// The runtime that clients belong to.
+    /// The runtime that clients are bound to.
     runtime: Handle,
-    /// Longest time until an answer begins.
+    /// Timeout for receiving the response headers.
     answers_within: Option<Duration>,
 }
 
 impl Door {
-    /// Clients belong to the runtime in which this is called. Fails if no connection can be made with the last credentials.
+    /// Creates a client that is bound to the current runtime. Fails if no connection pool can be
+    /// built from the latest credentials.
     pub(super) fn open(
         mut config: Config,
         credentials: Arc<Credentials>,
@@ -83,7 +85,7 @@ impl Door {
         &self.credentials
     }
 
-    /// Sends a request with the present credentials.
+    /// Sends a request with the current credentials.
     pub(super) async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Answer, BoxError> {
         let proof = self.credentials.current().await?;
         let again = copy(&request);
@@ -97,7 +99,7 @@ impl Door {
         }
     }
 
-    /// A client that keeps using these credentials, even when there are newer ones.
+    /// Returns a client that keeps using these credentials, even after a refresh.
     pub(crate) fn as_who(self: &Arc<Self>, proof: &Arc<Proof>) -> Client {
         let (door, proof) = (Arc::clone(self), Arc::clone(proof));
         let service = tower::service_fn(move |request| {
@@ -136,7 +138,7 @@ impl Door {
         }
     }
 
-    /// Connections that use this certificate.
+    /// Returns the connection pool for this certificate.
     fn connections(&self, shown: &Shown) -> kube::Result<Connections> {
         let mut newest = locked(&self.newest);
         if let Some((certificate, connections)) = &*newest
@@ -157,10 +159,11 @@ impl Door {
     }
 }
 
-/// A request that has no response yet. If it is abandoned after [`STALE_AFTER`], the connection pool is discarded.
+/// Drop guard for an in-flight request. Discards the connection pool if the request is abandoned
+/// after [`STALE_AFTER`].
 ///
-/// When a server or a load balancer vanishes without closing its connections, all idle connections are dead. Each of them
-/// would otherwise cost one more timeout, also after the server has returned.
+/// When a server or load balancer disappears without closing its connections, all idle connections
+/// are dead. Each would otherwise cost another timeout, even after the server has recovered.
 struct Pending<'a> {
     door: &'a Door,
     connections: &'a Connections,
@@ -183,12 +186,13 @@ impl std::fmt::Debug for Door {
     }
 }
 
-/// Makes the connections of a kube client, without its queue: the client that uses this door has one already.
+/// Builds kube's connection stack without its request buffer, which the outer client already
+/// provides.
 fn connect(config: Config) -> kube::Result<Connections> {
     let made = Cell::new(None);
     let keep = layer_fn(|connections| made.set(Some(connections)));
     ClientBuilder::try_from(config)?.with_layer(&keep);
-    let none = || kube::Error::Service("kube made no connections".into());
+    let none = || kube::Error::Service("kube did not build a connection pool".into());
     let connections = made.take().ok_or_else(none)?;
     Ok(Arc::new(tokio::sync::Mutex::new(connections)))
 }
@@ -198,7 +202,7 @@ async fn send(connections: &Connections, request: Request<Body>) -> Result<Answe
     answer.await
 }
 
-/// A copy of the request; `None` if its body is a stream.
+/// Clones a request, or returns `None` if its body is a stream.
 fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     let mut copy = Request::new(request.body().try_clone()?);
     copy.method_mut().clone_from(request.method());

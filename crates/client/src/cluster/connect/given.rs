@@ -1,6 +1,5 @@
-//! Credentials that are in a kubeconfig or in files that it names: a token, a password, a client certificate.
-//!
-//! Reads files and decides nothing. Tested below.
+//! Static credentials from a kubeconfig or the files it references: a token, a password or a client
+//! certificate.
 
 use std::io;
 
@@ -11,20 +10,21 @@ use serde::Deserialize;
 
 use super::credentials::{Certificate, Shown};
 
-/// Why credentials cannot be used.
+/// An error loading static credentials.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum GivenError {
-    #[error("{path} cannot be read: {source}")]
+    #[error("failed to read {path}: {source}")]
     Unreadable { path: String, source: io::Error },
     #[error("token file {0} is empty")]
     Empty(String),
-    #[error("the {0} has characters that cannot be sent")]
+    #[error("the {0} contains characters that cannot be sent in an HTTP header")]
     Unprintable(&'static str),
-    #[error("the kubeconfig's user cannot be understood: {0}")]
+    #[error("invalid user in kubeconfig: {0}")]
     Damaged(#[from] serde_json::Error),
 }
 
-/// The fields of a kubeconfig's user as plain text. kube's type hides some of them, but serializes all.
+/// The fields of a kubeconfig user as plain strings. kube's type keeps some of them secret, but
+/// serializes them all.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 struct Texts {
@@ -39,7 +39,8 @@ struct Texts {
     client_key_data: Option<String>,
 }
 
-/// The plugin that is run for this user. `None` if there is none, or if the user has credentials of its own.
+/// Returns the exec plugin for this user, or `None` if there is none or the user has static
+/// credentials.
 pub(super) fn plugin(user: &AuthInfo) -> Option<&ExecConfig> {
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
     let is_enough =
@@ -47,12 +48,12 @@ pub(super) fn plugin(user: &AuthInfo) -> Option<&ExecConfig> {
     user.exec.as_ref().filter(|_| !is_enough)
 }
 
-/// Whether the user names files, whose contents may change.
+/// Returns whether the user references files, whose contents may change.
 pub(super) fn changes(user: &AuthInfo) -> bool {
     user.token_file.is_some() || user.client_certificate.is_some() || user.client_key.is_some()
 }
 
-/// The user's settings for impersonation, without its credentials.
+/// Returns the user's impersonation settings without the credentials.
 pub(super) fn impersonation(user: AuthInfo) -> AuthInfo {
     AuthInfo {
         impersonate: user.impersonate,
@@ -63,10 +64,10 @@ pub(super) fn impersonation(user: AuthInfo) -> AuthInfo {
     }
 }
 
-/// Reads the user's present credentials.
+/// Reads the user's current credentials.
 pub(super) fn read(user: &AuthInfo) -> Result<Shown, GivenError> {
     let user: Texts = serde_json::from_value(serde_json::to_value(user)?)?;
-    // The token file goes first, because it may be newer.
+    // The token file takes precedence, because it may be newer.
     let token = match (user.token_file.as_deref().map(token), user.token) {
         (Some(Ok(token)), _) | (Some(Err(_)) | None, Some(token)) => Some(token),
         (Some(Err(error)), None) => return Err(error),
@@ -96,7 +97,7 @@ pub(super) fn read(user: &AuthInfo) -> Result<Shown, GivenError> {
     Ok(shown)
 }
 
-/// Converts the answer of a plugin, which has certificates in plain PEM.
+/// Converts the output of a plugin, whose certificates are plain PEM.
 pub(super) fn shown(
     token: Option<&str>,
     certificate: Option<String>,

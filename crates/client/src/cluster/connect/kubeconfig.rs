@@ -1,14 +1,18 @@
-//! Finds the API server, the user and the namespace in kubeconfigs, by the rules of kubectl.
+//! Resolves the API server, user and namespace from kubeconfig files, using kubectl's loading
+//! rules.
 //!
-//! - The kubeconfig is the file that the caller named, else the files of `KUBECONFIG`, else `~/.kube/config` if it exists.
-//! - Files of a list that do not exist are skipped. One that cannot be read or understood is an error.
-//! - The first file wins for each entry and for the current context. Paths are relative to the file that has them.
+//! - The kubeconfig is the file that the caller specified, else the files in `KUBECONFIG`, else
+//!   `~/.kube/config` if it exists.
+//! - Missing files in a list are skipped. An unreadable or invalid file is an error.
+//! - The first file wins for each entry and for the current context. Paths are relative to the file
+//!   that contains them.
 //!
-//! In one point this is stricter than kubectl. If a kubeconfig does not name a cluster, kubectl uses the cluster of its own
-//! pod. Here that cluster is used only if there is no kubeconfig: a lock in the wrong cluster protects nothing.
+//! One rule is stricter. kubectl falls back to the in-cluster configuration if a kubeconfig names
+//! no cluster. Here that happens only if there is no kubeconfig at all, because a lock in the wrong
+//! cluster protects nothing.
 //!
-//! `kube::Config::infer` does not keep these rules: it treats any error as a missing kubeconfig. Tested in
-//! `kubeconfig_tests.rs`, and against a real kubectl in `tests/it/cli/kubeconfig.rs`.
+//! `kube::Config::infer` does not follow these rules: it treats any error as a missing kubeconfig.
+//! `tests/it/cli/kubeconfig.rs` compares this module with a real kubectl.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -24,10 +28,11 @@ use serde_json::{Map, Value};
 use super::usable;
 use crate::data::KubeconfigError;
 
-/// Largest kubeconfig, in bytes. Those with hundreds of clusters have less than a tenth of it.
+/// Maximum kubeconfig size in bytes. Files with hundreds of clusters need less than a tenth of
+/// this.
 const SIZE_MAX: u64 = 16 * 1024 * 1024;
 
-/// The configuration that the kubeconfigs give; `None` where no kubeconfig is named.
+/// Loads the configuration from the kubeconfig files. Returns `None` if there is no kubeconfig.
 pub(super) fn configuration(
     file: Option<&Path>,
     context: Option<&str>,
@@ -47,7 +52,7 @@ pub(super) fn configuration(
     merged.configuration(context).map(Some)
 }
 
-/// There is no kubeconfig, so it is an error if the caller has named a context.
+/// Handles the absence of a kubeconfig, which is an error only if the caller specified a context.
 fn absent(context: Option<&str>) -> Result<Option<Config>, KubeconfigError> {
     match context {
         None => Ok(None),
@@ -59,7 +64,7 @@ fn absent(context: Option<&str>) -> Result<Option<Config>, KubeconfigError> {
 }
 
 impl KubeconfigError {
-    /// The file does not exist.
+    /// Returns whether the file does not exist.
     fn is_absence(&self) -> bool {
         matches!(self, Self::Unreadable { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
@@ -75,7 +80,7 @@ struct Kubeconfig {
 }
 
 impl Kubeconfig {
-    /// Reads a list of files, as `KUBECONFIG` has it.
+    /// Reads and merges a list of files in the format of `KUBECONFIG`.
     fn read_list(list: &OsStr) -> Result<Self, KubeconfigError> {
         let mut merged: Option<Self> = None;
         for path in std::env::split_paths(list).filter(|path| !path.as_os_str().is_empty()) {
@@ -89,7 +94,7 @@ impl Kubeconfig {
         merged.ok_or_else(|| KubeconfigError::Missing(list()))
     }
 
-    /// Merges two kubeconfigs. Entries of `self` go first.
+    /// Merges two kubeconfigs. Entries of `self` take precedence.
     fn or(mut self, next: Self) -> Self {
         fn add<T>(first: &mut BTreeMap<String, T>, next: BTreeMap<String, T>) {
             for (name, entry) in next {
@@ -109,7 +114,7 @@ impl Kubeconfig {
             source,
         };
         let mut text = Vec::new();
-        // It may be a pipe, whose size is not known before.
+        // The file may be a pipe, whose size is not known in advance.
         let file = std::fs::File::open(path).map_err(unreadable)?;
         let read = file.take(SIZE_MAX + 1).read_to_end(&mut text);
         read.map_err(unreadable)?;
@@ -118,7 +123,7 @@ impl Kubeconfig {
             why,
         };
         if text.len() as u64 > SIZE_MAX {
-            return Err(damaged(format!("it has more than {SIZE_MAX} bytes")));
+            return Err(damaged(format!("the file is larger than {SIZE_MAX} bytes")));
         }
         let folder = std::path::absolute(path).map_err(unreadable)?;
         let folder = folder.parent().unwrap_or(Path::new("/"));
@@ -126,7 +131,7 @@ impl Kubeconfig {
         Self::parse(&text, folder).map_err(damaged)
     }
 
-    /// Parses the first document. Its paths are relative to this folder.
+    /// Parses the first YAML document, resolving its paths against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
         let Some(document) = serde_yaml::Deserializer::from_str(text).next() else {
             return Ok(Self::default());
@@ -134,12 +139,12 @@ impl Kubeconfig {
         let document = match Value::deserialize(document).map_err(|error| error.to_string())? {
             Value::Null => Map::new(),
             Value::Object(document) => document,
-            _ => return Err("it is no map".to_owned()),
+            _ => return Err("the document must be a map".to_owned()),
         };
         for (key, expected) in [("kind", "Config"), ("apiVersion", "v1")] {
             let said = text_of(document.get(key), key)?;
             if !said.is_empty() && said != expected {
-                return Err(format!("{key} is {said:?}, and not {expected}"));
+                return Err(format!("{key} is {said:?}, expected {expected}"));
             }
         }
         let current = text_of(document.get("current-context"), "current-context")?;
@@ -156,7 +161,7 @@ impl Kubeconfig {
             resolve(folder, &mut user.client_certificate);
             resolve(folder, &mut user.client_key);
             resolve(folder, &mut user.token_file);
-            // A command without a `/` is searched for in PATH.
+            // A command without a `/` is resolved through PATH.
             if let Some(exec) = &mut user.exec
                 && exec.command.as_ref().is_some_and(|it| it.contains('/'))
             {
@@ -184,15 +189,20 @@ impl Kubeconfig {
         let cluster = match self.clusters.get(&context.cluster) {
             Some(cluster) => cluster,
             None if context.cluster.is_empty() => {
-                return Err(unusable("it names no cluster".to_owned()));
+                return Err(unusable("no cluster is specified".to_owned()));
             }
-            None => return Err(unusable(format!("there is no cluster {}", context.cluster))),
+            None => {
+                return Err(unusable(format!(
+                    "cluster {} is not defined",
+                    context.cluster
+                )));
+            }
         };
         let user = match &context.user {
             None => AuthInfo::default(),
             Some(user) => match self.users.get(user) {
                 Some(user) => user.clone(),
-                None => return Err(unusable(format!("there is no user {user}"))),
+                None => return Err(unusable(format!("user {user} is not defined"))),
             },
         };
         let mut config = usable::configuration(cluster, user).map_err(unusable)?;
@@ -203,7 +213,7 @@ impl Kubeconfig {
     }
 }
 
-/// The text of a file, without a byte order mark at its start. PowerShell writes UTF-16.
+/// Decodes a file as UTF-8 or UTF-16 (which PowerShell writes), and strips the byte order mark.
 fn decoded(bytes: &[u8]) -> Result<String, String> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, _) = bytes.as_chunks::<2>();
@@ -219,16 +229,16 @@ fn decoded(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The text of a value; empty if there is none.
+/// Returns a value as a string, which is empty if the value is absent.
 fn text_of<'a>(value: Option<&'a Value>, what: &str) -> Result<&'a str, String> {
     match value {
         None | Some(Value::Null) => Ok(""),
         Some(Value::String(text)) => Ok(text),
-        Some(_) => Err(format!("{what} is no text")),
+        Some(_) => Err(format!("{what} must be a string")),
     }
 }
 
-/// The entries of a list, by their names.
+/// Returns the entries of a list, keyed by name.
 fn entries<T: DeserializeOwned>(
     document: &Map<String, Value>,
     list: &str,
@@ -237,7 +247,7 @@ fn entries<T: DeserializeOwned>(
     let entries = match document.get(list) {
         None | Some(Value::Null) => return Ok(BTreeMap::new()),
         Some(Value::Array(entries)) => entries,
-        Some(_) => return Err(format!("{list} is no list")),
+        Some(_) => return Err(format!("{list} must be a list")),
     };
     let mut found = BTreeMap::new();
     for entry in entries {
@@ -245,19 +255,21 @@ fn entries<T: DeserializeOwned>(
         let said = match entry.get(field) {
             None | Some(Value::Null) => Map::new(),
             Some(Value::Object(said)) => said.clone(),
-            Some(_) => return Err(format!("{field} {name} is no map")),
+            Some(_) => return Err(format!("{field} {name} must be a map")),
         };
         let read = serde_json::from_value(Value::Object(as_kube_has_it(field, said)));
         let read = read.map_err(|error| format!("{field} {name}: {error}"))?;
         if found.insert(name.to_owned(), read).is_some() {
-            return Err(format!("{list} has two entries of the name {name}"));
+            return Err(format!("{list} has two entries named {name}"));
         }
     }
     Ok(found)
 }
 
-/// Removes empty texts, which mean nothing to kubectl: kube's types take them for values. Removes line breaks in base64, which
-/// kubectl skips: `base64` wraps what it prints. Adds what kube's types need and kubectl does not.
+/// Normalizes an entry so that kube reads it as kubectl would.
+///
+/// Removes empty strings, which kubectl treats as unset and kube as values. Removes the line breaks
+/// that `base64` inserts and kubectl skips. Adds the fields that only kube requires.
 fn as_kube_has_it(field: &str, mut said: Map<String, Value>) -> Map<String, Value> {
     let is_empty = |value: &Value| value.is_null() || value.as_str().is_some_and(str::is_empty);
     for (_, value) in said.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
@@ -284,7 +296,8 @@ fn as_kube_has_it(field: &str, mut said: Map<String, Value>) -> Map<String, Valu
 
 fn resolve(folder: &Path, path: &mut Option<String>) {
     if let Some(path) = path {
-        // A folder may have a name that is not UTF-8. The path then stays as it was, because kube's type is a text.
+        // kube stores paths as strings, so a path stays unresolved if the directory name is not
+        // UTF-8.
         if let Some(resolved) = folder.join(&*path).to_str() {
             *path = resolved.to_owned();
         }

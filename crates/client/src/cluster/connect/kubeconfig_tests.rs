@@ -1,4 +1,4 @@
-//! Tests with kubeconfigs as people have them, and with damaged ones.
+//! Tests with realistic and invalid kubeconfigs.
 
 use super::*;
 
@@ -42,7 +42,7 @@ fn usual_kubeconfigs_are_read() {
     }
 }
 
-/// `base64` wraps what it prints, and people paste that as a block.
+/// `base64` wraps its output, and users paste it as a block.
 #[test]
 fn base64_may_have_line_breaks() {
     let text = "clusters: [{name: c, cluster: {certificate-authority-data: \"YWJj\\nZGVm\\r\\n\"}}]\n\
@@ -67,23 +67,23 @@ fn a_damaged_kubeconfig_is_an_error() {
     let twice = ONE.replace("users: [", "users: [{name: u, user: {token: two}}, ");
     for (text, why) in [
         ("clusters: [\n", "did not find"),
-        ("[]", "no map"),
-        ("hello", "no map"),
+        ("[]", "must be a map"),
+        ("hello", "must be a map"),
         (
             &format!("kind: Secret\n{}", ONE.trim()),
             "kind is \"Secret\"",
         ),
         (&ONE.replace("token: one", "token: 5"), "user u: "),
-        (&twice, "two entries of the name u"),
+        (&twice, "two entries named u"),
         (
             &ONE.replace("cluster: c", "cluster: d"),
-            "there is no cluster d",
+            "cluster d is not defined",
         ),
-        (&ONE.replace("cluster: c,", ""), "names no cluster"),
-        (&ONE.replace("user: u", "user: v"), "there is no user v"),
+        (&ONE.replace("cluster: c,", ""), "no cluster is specified"),
+        (&ONE.replace("user: u", "user: v"), "user v is not defined"),
         (
             &ONE.replace("context: x", "context: y"),
-            "context y is not in the kubeconfig; there are x",
+            "context y is not in the kubeconfig; available contexts: x",
         ),
         (&ONE.replace("current-context: x", ""), "no current context"),
         ("", "no current context"),
@@ -130,10 +130,10 @@ fn files_of_a_list_may_be_missing_but_not_all_and_not_damaged() {
     assert_eq!(read(&["none", "good"]), Ok(()));
     assert_eq!(read(&["empty", "good"]), Ok(()));
     for (names, why) in [
-        (&["good", "bad"][..], "bad is damaged"),
-        (&["none"], "no file of KUBECONFIG exists"),
+        (&["good", "bad"][..], "bad is invalid"),
+        (&["none"], "none of the files in KUBECONFIG exist"),
         (&["empty"], "no current context"),
-        (&["good", "."], "cannot be read"),
+        (&["good", "."], "failed to read kubeconfig"),
     ] {
         let error = read(names).unwrap_err();
         assert!(error.contains(why), "{names:?}: {error}");

@@ -1,12 +1,12 @@
-//! Connects to an API server under Sluice's rules.
+//! API server connections without automatic retries.
 //!
-//! - `kubeconfig`, `usable`: which server, and as which user;
-//! - `credentials`, `given`, `plugin`: what proves the user's identity, and when newer credentials exist;
-//! - `door`: sends each request with valid credentials.
+//! - `kubeconfig`, `client_config`: select the server and the user;
+//! - `credentials`, `static_credentials`, `exec_plugin`: obtain and refresh credentials;
+//! - `auth_client`: authenticates each request.
 //!
-//! The client repeats nothing by itself. kube's default retry layer repeats every method on 429, 503 and 504. But a
-//! write may have been applied although its answer was lost, so only a caller that knows its purpose may send it again.
-//! This module decides nothing about slots. Tested in `connect/tests.rs`, and against the real control plane.
+//! kube's default retry layer repeats every method on 429, 503 and 504, so it is disabled. A write
+//! may have been applied even though its response was lost, and only the caller knows whether it is
+//! safe to repeat.
 
 mod credentials;
 mod door;
@@ -28,10 +28,11 @@ use crate::data::ConnectError;
 pub(crate) use credentials::{BeforeRenewal, Proof};
 pub(crate) use door::Door;
 
-/// Finds the API server as kubectl does: from the kubeconfig that is named, else from the pod that this process runs
-/// in.
+/// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
+/// from the pod that this process runs in.
 ///
-/// An invalid kubeconfig is an error. (`kube::Config::infer` would then connect to the cluster of the pod.)
+/// An invalid kubeconfig is an error, whereas `kube::Config::infer` would fall back to the pod's
+/// cluster.
 ///
 /// ```
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -45,7 +46,7 @@ pub async fn configuration() -> Result<Config, ConnectError> {
     configuration_of(None, None).await
 }
 
-/// Like [`configuration`], with another file or another context than the default ones.
+/// Like [`configuration`], but with an explicit kubeconfig file or context.
 #[doc(hidden)]
 pub async fn configuration_of(
     file: Option<&Path>,
@@ -56,28 +57,31 @@ pub async fn configuration_of(
             config.apply_debug_overrides();
             Ok(config)
         }
-        // There is no kubeconfig, so only the environment of a pod is left.
+        // No kubeconfig: fall back to the in-cluster configuration.
         None => Ok(Config::infer().await?),
     }
 }
 
-/// Connects with the default kubeconfig, or as the pod that this process runs in.
+/// Connects using the default kubeconfig or the in-cluster configuration.
 ///
-/// The second value tells the server's time, read from its answers.
+/// Also returns a clock that tracks the server's time from its responses.
 pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
     let config = configuration().await?;
     obtained(&config).await?;
     connect_with(config)
 }
 
-/// Connects with a given configuration, without kube's retry layer. Credentials are renewed before they expire, and
-/// when the server refuses them. If a credential plugin has not run yet, this waits for it.
+/// Connects with the given configuration, without kube's retry layer.
+///
+/// Credentials are refreshed before they expire and when the server rejects them. Blocks if a
+/// credential plugin has not run yet.
 pub fn connect_with(config: Config) -> Result<(Client, ServerClock), ConnectError> {
     let (client, clock, _) = open(config, None)?;
     Ok((client, clock))
 }
 
-/// Like [`connect_with`], for a command: a request fails if its answer does not begin within this time.
+/// Like [`connect_with`], but fails any request whose response does not start within
+/// `answers_within`. Used by the CLI.
 #[doc(hidden)]
 pub async fn connect_within(
     config: Config,
@@ -88,13 +92,13 @@ pub async fn connect_within(
     Ok((client, clock))
 }
 
-/// The program that is run to obtain credentials for this configuration, if there is one.
+/// Returns the command of the credential plugin that this configuration uses, if any.
 #[doc(hidden)]
 pub fn plugin_of(config: &Config) -> Option<&str> {
     given::plugin(&config.auth_info)?.command.as_deref()
 }
 
-/// Waits for the credentials of this configuration, so that [`connect_with`] does not have to.
+/// Waits for the credentials of this configuration, so that [`connect_with`] does not block.
 pub(crate) async fn obtained(config: &Config) -> Result<(), ConnectError> {
     if config.auth_info.exec.is_some() {
         credentials::Credentials::of(&config.auth_info)
@@ -104,7 +108,7 @@ pub(crate) async fn obtained(config: &Config) -> Result<(), ConnectError> {
     Ok(())
 }
 
-/// Connects. A request fails if its answer does not begin within `answers_within`.
+/// Connects, with an optional timeout for receiving response headers.
 pub(crate) fn open(
     config: Config,
     answers_within: Option<Duration>,

@@ -1,6 +1,6 @@
-//! Runs a credential plugin (`exec` of a kubeconfig) and parses its answer, as client-go does.
+//! Runs a credential plugin (a kubeconfig's `exec`) and parses its output, as client-go does.
 //!
-//! `credentials` decides when a plugin is run. Tested below, and with `credentials`.
+//! `credentials` decides when to run it.
 
 use std::io::{self, IsTerminal as _};
 use std::process::{ExitStatus, Stdio};
@@ -13,35 +13,36 @@ use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
-/// Longest answer, in bytes: a token or a certificate has some thousand.
+/// Maximum output size in bytes. A token or certificate needs a few thousand.
 const ANSWER_MAX: u64 = 1024 * 1024;
 
-/// Number of the signal that Ctrl-C sends.
+/// The signal number of SIGINT (Ctrl-C).
 #[cfg(unix)]
 const INTERRUPTED: i32 = 2;
-/// Ctrl-C in a terminal reaches this process too. It has this long to end by the signal, before a plugin error is reported.
+/// Grace period before an interrupted plugin is reported as failed. Ctrl-C reaches this process
+/// too, and should terminate it first.
 #[cfg(unix)]
 const FOR_A_SIGNAL: Duration = Duration::from_millis(500);
 
-/// Why a plugin gave no credentials.
+/// An error running a credential plugin.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PluginError {
-    #[error("{program} cannot be run: {source}{hint}")]
+    #[error("{program} failed to start: {source}{hint}")]
     Start {
         program: String,
         source: io::Error,
-        /// How to install the program, as the end of the message.
+        /// The plugin's install hint, formatted as a suffix of the message.
         hint: String,
     },
     #[error("{program} failed ({status})")]
     Failed { program: String, status: ExitStatus },
-    #[error("{program} gave no credentials: {why}")]
+    #[error("{program} returned invalid output: {why}")]
     Answer { program: String, why: String },
-    #[error("{0} wants to ask you something, and standard input is no terminal")]
+    #[error("{0} requires interactive input, but standard input is not a terminal")]
     NoTerminal(String),
 }
 
-/// The credentials that a plugin gives.
+/// The credentials that a plugin returns.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Given {
@@ -59,7 +60,8 @@ struct Answer {
     status: Option<Given>,
 }
 
-/// Runs the plugin. Dropping the future ends it. `may_ask`: the plugin may ask the user questions in the terminal.
+/// Runs the plugin, letting it prompt on the terminal if `may_prompt` is set. Dropping the future
+/// kills the plugin.
 pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, PluginError> {
     let program = exec.command.clone().unwrap_or_default();
     let is_terminal = io::stdin().is_terminal();
@@ -87,7 +89,8 @@ pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, Plugi
         let mut output = output.take(ANSWER_MAX);
         output.read_to_end(&mut said).await.map_err(start)?;
     }
-    // `wait` fails if another part of this process has already collected the exit status. Then only the answer counts.
+    // `wait` fails if another part of this process has already reaped the child. In that case only
+    // the output counts.
     if let Ok(status) = child.wait().await
         && !status.success()
     {
@@ -132,17 +135,17 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
     command
 }
 
-/// The credentials in an answer, or what is wrong with it.
+/// Parses and validates a plugin's output.
 fn understand(said: &[u8], version: &str) -> Result<Given, String> {
     // JSON is valid YAML, and some plugins write YAML.
     let answer: Answer = serde_yaml::from_slice(said).map_err(|error| error.to_string())?;
     if answer.api_version != version {
         return Err(format!(
-            "its apiVersion is \"{}\", and the kubeconfig asks for {version}",
+            "apiVersion is \"{}\", but the kubeconfig specifies {version}",
             answer.api_version
         ));
     }
-    let mut given = answer.status.ok_or("it has no status")?;
+    let mut given = answer.status.ok_or("no status field")?;
     for text in [
         &mut given.token,
         &mut given.client_certificate_data,
@@ -152,10 +155,10 @@ fn understand(said: &[u8], version: &str) -> Result<Given, String> {
     }
     match (&given.client_certificate_data, &given.client_key_data) {
         (Some(_), None) | (None, Some(_)) => {
-            Err("it has a certificate or a key, and not both".to_owned())
+            Err("a client certificate and key must be provided together".to_owned())
         }
         (None, None) if given.token.is_none() => {
-            Err("it has neither a token nor a certificate".to_owned())
+            Err("neither a token nor a certificate was provided".to_owned())
         }
         _ => Ok(given),
     }
@@ -183,7 +186,10 @@ mod tests {
             ("hello".to_owned(), "invalid type"),
             (answer("null"), "no status"),
             (answer(r#"{"token": ""}"#), "neither a token"),
-            (answer(r#"{"clientKeyData": "a"}"#), "not both"),
+            (
+                answer(r#"{"clientKeyData": "a"}"#),
+                "must be provided together",
+            ),
             (answer(until).replace("/v1", "/v1beta1"), "v1beta1"),
         ] {
             let error = understand(said.as_bytes(), VERSION).unwrap_err();

@@ -1,4 +1,4 @@
-//! Tests of credentials that expire. The test server speaks just enough HTTP to answer a request for its version.
+//! Tests of credential refresh, against a minimal HTTP server that serves only `/version`.
 
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -76,13 +76,14 @@ impl Server {
     }
 }
 
-/// A plugin that gives token-1, token-2 and so on.
+/// A plugin that returns token-1, token-2 and so on.
 struct Plugin {
     folder: tempfile::TempDir,
 }
 
 impl Plugin {
-    /// `status`: more fields of its answer, beside the token. `pause`: a command that it runs before it answers.
+    /// `status` is a command that prints extra status fields. `delay` is a command that runs before
+    /// any output.
     fn new(status: &str, pause: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let script = format!(
@@ -138,7 +139,8 @@ async fn a_plugin_runs_once_for_all_connections_and_again_when_its_answer_is_ref
     assert!(answers.iter().all(Result::is_ok), "{answers:?}");
     assert_eq!(plugin.runs(), 2);
 
-    // A request that is refused with the newest credentials fails. The plugin is not run again and again.
+    // A request fails if even fresh credentials are rejected, and the plugin is not rerun in a
+    // loop.
     server.wants("another");
     assert!(ask(&one).await.is_err());
     assert!(ask(&one).await.is_err());
@@ -149,7 +151,7 @@ async fn a_plugin_runs_once_for_all_connections_and_again_when_its_answer_is_ref
 async fn credentials_are_renewed_before_they_expire_without_blocking_requests() {
     let (server, mut config) = Server::start("token-1").await;
     let until = r#"date -u -d '+6 seconds' "+  expirationTimestamp: '%Y-%m-%dT%H:%M:%SZ'""#;
-    // The second run takes a second: meanwhile the first token is used.
+    // The second run takes a second, during which the first token stays in use.
     let plugin = Plugin::new(until, r#"[ $(wc -l < "$1/runs") = 1 ] || sleep 1"#);
     config.auth_info = plugin.user();
     let (client, _) = connect_with(config).unwrap();
@@ -218,5 +220,5 @@ async fn a_request_fails_in_time_if_the_server_does_not_answer() {
         .await
         .unwrap()
         .unwrap_err();
-    assert!(error.contains("did not answer within"), "{error}");
+    assert!(error.contains("did not respond within"), "{error}");
 }

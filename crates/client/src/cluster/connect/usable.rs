@@ -1,7 +1,7 @@
-//! Converts one cluster and one user of a kubeconfig to a configuration of kube's, as kubectl does: with the same errors,
-//! and the same treatment of proxies, schemes and certificates.
+//! Builds a kube `Config` from a kubeconfig cluster and user, with kubectl's validation and its
+//! handling of proxies, schemes and certificates.
 //!
-//! Never sends a request and never runs a plugin. `credentials` obtains the credentials. Tested below.
+//! Never sends a request or runs a plugin; `credentials` obtains the credentials.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,17 +17,17 @@ use rustls_pki_types::pem::PemObject as _;
 
 use super::given::impersonation;
 
-/// Versions of the protocol of credential plugins.
+/// Supported API versions of credential plugins.
 const PLUGIN_VERSIONS: [&str; 2] = [
     "client.authentication.k8s.io/v1",
     "client.authentication.k8s.io/v1beta1",
 ];
 
-/// The configuration for this cluster and user, or what is wrong with them.
+/// Validates a cluster and a user, and builds their configuration.
 pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config, String> {
     let server = cluster.server.as_deref();
-    let server = server.ok_or("its cluster has no server")?;
-    // An address without a scheme means http, as for kubectl.
+    let server = server.ok_or("the cluster has no server")?;
+    // Like kubectl, default to http if the address has no scheme.
     let url = match server.contains("://") {
         true => server.to_owned(),
         false => format!("http://{server}"),
@@ -41,12 +41,13 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     config.tls_server_name.clone_from(&cluster.tls_server_name);
     config.root_cert = authority(cluster)?;
     if cluster.certificate_authority_data.is_none() {
-        // The file is read again when it has been replaced.
+        // The file is reloaded when it is replaced.
         config.root_cert_file = cluster.certificate_authority.as_ref().map(PathBuf::from);
     }
     if config.root_cert.is_some() && config.accept_invalid_certs {
         return Err(
-            "insecure-skip-tls-verify and a certificate authority exclude each other".to_owned(),
+            "insecure-skip-tls-verify and a certificate authority are mutually exclusive"
+                .to_owned(),
         );
     }
     config.proxy_url = match &cluster.proxy_url {
@@ -56,7 +57,7 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     check(&user)?;
     config.auth_info = match url.scheme() == Some(&Scheme::HTTPS) {
         true => user,
-        // No credentials are sent over unencrypted http.
+        // Never send credentials over plain http.
         false => impersonation(user),
     };
     if let Some(exec) = &mut config.auth_info.exec
@@ -68,7 +69,7 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     Ok(config)
 }
 
-/// The certificate authority of the server: its certificates, decoded from PEM.
+/// Returns the certificates of the server's certificate authority, decoded from PEM.
 fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
     let (data, file) = (
         &cluster.certificate_authority_data,
@@ -77,7 +78,7 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
     let pem = match (data, file) {
         (Some(_), Some(_)) => {
             return Err(
-                "certificate-authority and certificate-authority-data exclude each other"
+                "certificate-authority and certificate-authority-data are mutually exclusive"
                     .to_owned(),
             );
         }
@@ -93,9 +94,10 @@ fn authority(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>, String> {
         (None, None) => return Ok(None),
     };
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let certificates = certificates.map_err(|why| format!("the certificate authority: {why}"))?;
+    let certificates =
+        certificates.map_err(|why| format!("invalid certificate authority: {why}"))?;
     if certificates.is_empty() {
-        return Err("the certificate authority has no certificate in PEM".to_owned());
+        return Err("the certificate authority contains no certificate in PEM format".to_owned());
     }
     let plain = certificates.into_iter().map(|it| it.to_vec());
     Ok(Some(plain.collect()))
@@ -108,12 +110,12 @@ fn proxy_url(text: &str) -> Result<Uri, String> {
     match url.scheme_str() {
         Some("http" | "https" | "socks5") => Ok(url),
         _ => Err(format!(
-            "proxy-url {text}: it has to begin with http://, https:// or socks5://"
+            "proxy-url {text}: must start with http://, https:// or socks5://"
         )),
     }
 }
 
-/// The proxy that the environment names for this server.
+/// Returns the proxy that the environment variables select for this server.
 fn proxy_of_environment(
     server: &Uri,
     variable: &dyn Fn(&str) -> Option<String>,
@@ -152,12 +154,12 @@ fn proxy_of_environment(
     }
 }
 
-/// An entry of `NO_PROXY` in the form that the matcher understands: without the `*` before a domain, and without a port. `None` if
-/// it is for another port than the server's.
+/// Converts a `NO_PROXY` entry for the matcher by stripping a leading `*` and the port. Returns
+/// `None` if the entry is for a port other than the server's.
 fn exception<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     let domain = entry.strip_prefix('*').filter(|rest| rest.starts_with('.'));
     let entry = domain.unwrap_or(entry);
-    // The colons of an address of IPv6 are no port, unless it is in brackets.
+    // Colons in an IPv6 address do not introduce a port unless the address is in brackets.
     let is_address = entry.contains('/') || entry.parse::<IpAddr>().is_ok();
     let Some((host, port)) = entry.rsplit_once(':').filter(|_| !is_address) else {
         return Some(entry);
@@ -171,7 +173,7 @@ fn exception<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     (port.parse() == Ok(of_server)).then(|| host.trim_matches(['[', ']']))
 }
 
-/// Refuses a user that kubectl would refuse.
+/// Rejects a user that kubectl would reject.
 fn check(user: &AuthInfo) -> Result<(), String> {
     let refused = |why: &str| Err(why.to_owned());
     let (certificate, key) = (&user.client_certificate, &user.client_key);
@@ -181,22 +183,22 @@ fn check(user: &AuthInfo) -> Result<(), String> {
     let extra = user.impersonate_user_extra.iter().flatten().count();
     let acts_as_more = user.impersonate_uid.is_some() || groups > 0 || extra > 0;
     if has_certificate && key.is_none() && key_data.is_none() {
-        return refused("its user has a client certificate without a key");
+        return refused("the user has a client certificate without a key");
     }
     if certificate.is_some() && certificate_data.is_some() {
-        return refused("client-certificate and client-certificate-data exclude each other");
+        return refused("client-certificate and client-certificate-data are mutually exclusive");
     }
     if has_certificate && key.is_some() && key_data.is_some() {
-        return refused("client-key and client-key-data exclude each other");
+        return refused("client-key and client-key-data are mutually exclusive");
     }
     if user.token.is_some() && (user.username.is_some() || user.password.is_some()) {
-        return refused("its user has a token and a password");
+        return refused("the user has both a token and a password");
     }
     if acts_as_more && user.impersonate.is_none() {
-        return refused("as-uid, as-groups and as-user-extra need `as`");
+        return refused("as-uid, as-groups and as-user-extra require `as`");
     }
     if user.exec.is_some() && user.auth_provider.is_some() {
-        return refused("exec and auth-provider exclude each other");
+        return refused("exec and auth-provider are mutually exclusive");
     }
     user.exec.as_ref().map_or(Ok(()), check_plugin)
 }
@@ -204,21 +206,26 @@ fn check(user: &AuthInfo) -> Result<(), String> {
 fn check_plugin(exec: &ExecConfig) -> Result<(), String> {
     let version = exec.api_version.as_deref().unwrap_or_default();
     if exec.command.is_none() {
-        return Err("its credential plugin (exec) has no command".to_owned());
+        return Err("the credential plugin (exec) has no command".to_owned());
     }
     if !PLUGIN_VERSIONS.contains(&version) {
         return Err(format!(
-            "its credential plugin (exec) has apiVersion \"{version}\" and needs one of {}",
+            "the credential plugin (exec) has apiVersion \"{version}\", expected one of {}",
             PLUGIN_VERSIONS.join(", ")
         ));
     }
     if exec.interactive_mode.is_none() && version == PLUGIN_VERSIONS[0] {
-        return Err("its credential plugin (exec) needs interactiveMode, such as Never".to_owned());
+        return Err(
+            "the credential plugin (exec) must set interactiveMode, such as Never".to_owned(),
+        );
     }
     let variables = exec.env.iter().flatten();
     for variable in variables {
         if variable.get("name").is_none_or(String::is_empty) {
-            return Err("a variable of its credential plugin (exec.env) has no name".to_owned());
+            return Err(
+                "an environment variable of the credential plugin (exec.env) has no name"
+                    .to_owned(),
+            );
         }
     }
     Ok(())
@@ -251,7 +258,7 @@ mod tests {
                 json!({"token": "a", "username": "b"}),
                 "a token and a password",
             ),
-            (json!({"as-groups": ["a"]}), "need `as`"),
+            (json!({"as-groups": ["a"]}), "require `as`"),
             (json!({"exec": {"command": "p"}}), "apiVersion \"\""),
             (plugin("v1alpha1", json!({})), "v1alpha1"),
             (plugin("v1", json!({})), "interactiveMode"),

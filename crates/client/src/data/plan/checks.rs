@@ -1,4 +1,4 @@
-//! Refuses requests that the server would refuse, with a helpful message.
+//! Client-side validation, which gives clearer messages than the server's.
 
 use std::ops::RangeInclusive;
 use std::sync::Once;
@@ -14,7 +14,7 @@ fn proposal(text: &str) -> String {
         .rsplit_once('/')
         .map_or((String::new(), text), |(it, key)| (format!("{it}/"), key));
     match Key::like(key) {
-        Some(like) if like.as_str() != key => format!("; write {namespace}{like}"),
+        Some(like) if like.as_str() != key => format!("; use {namespace}{like}"),
         _ => String::new(),
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn seconds_within(
 ) -> Result<Option<i32>, AcquireError> {
     match time {
         Some(time) if !range.contains(&whole_seconds(time)) => Err(invalid(format!(
-            "{what} of {} s: it may be {} s to {} s",
+            "{what} of {} s: must be between {} s and {} s",
             time.as_secs(),
             range.start(),
             range.end()
@@ -61,20 +61,20 @@ pub(super) fn warn_if_rounded(what: &str, time: Option<Duration>) {
     }
 }
 
-/// Checks that an id can be the name of an object.
+/// Checks that an id is a valid object name.
 pub(super) fn check_id(id: &str) -> Result<(), AcquireError> {
     if id.len() <= MAX_NAME_LENGTH && dns_name(id) {
         Ok(())
     } else {
         Err(invalid(format!(
-            "id {}: it names an object: a-z, 0-9, '-' and '.', a letter or digit at both ends, at most \
-             {MAX_NAME_LENGTH} characters",
+            "id {}: must be a valid object name: only a-z, 0-9, '-' and '.', starting and ending with a letter or digit, \
+             at most {MAX_NAME_LENGTH} characters",
             quoted(id)
         )))
     }
 }
 
-/// An RFC 1123 subdomain.
+/// Returns whether `text` is an RFC 1123 subdomain.
 fn dns_name(text: &str) -> bool {
     let label = |label: &str| {
         let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();

@@ -1,4 +1,5 @@
-//! Carries out the effects of the ledger and answers them. A write is refused if an API server would refuse it.
+//! Applies the ledger's effects and feeds the results back. A write is rejected if an API server
+//! would reject it.
 
 use std::sync::Arc;
 
@@ -9,12 +10,12 @@ use sluice_core::{
     RequestPatch, Span, StatusWrite, server,
 };
 
-/// How long the effects of a release may be put off while no request waits. The next acquisition often comes before, and is
-/// then written together with the release.
+/// How long the effects of a release may be deferred while no request is waiting. The next
+/// acquisition often arrives sooner, and then shares a write with the release.
 const PUT_OFF: Span = Span(5);
 
 impl World {
-    /// Puts the effects of the ledger off for a moment, unless a request waits.
+    /// Defers the ledger's effects briefly, unless a request is waiting.
     pub(in crate::embedded) fn settle_soon(&mut self) {
         if self.waits == 0 {
             let latest = self.now.tick.after(PUT_OFF);
@@ -24,12 +25,12 @@ impl World {
         }
     }
 
-    /// Whether effects were put off.
+    /// Returns whether effects have been deferred.
     pub(in crate::embedded) fn is_put_off(&self) -> bool {
         self.put_off.is_some()
     }
 
-    /// Carries out all effects of the ledger.
+    /// Applies all pending effects of the ledger.
     pub(in crate::embedded) fn settle(&mut self) {
         self.put_off = None;
         while let Some(effect) = self.ledger.poll_effect() {
@@ -50,7 +51,7 @@ impl World {
                     self.remove(&deletion.uid);
                     PatchOutcome::Gone
                 } else {
-                    PatchOutcome::Refused("it has changed".to_owned())
+                    PatchOutcome::Refused("the claim has been modified".to_owned())
                 };
                 Command::ClaimDeleted {
                     uid: deletion.uid,
@@ -75,7 +76,7 @@ impl World {
                     listed: Some(listed),
                 }
             }
-            // No claim in here lives as long as a pod, and there are no nodes.
+            // An embedded server has no pods, Jobs or nodes.
             Effect::ReadHolderPod { uid, .. } => Command::HolderPodRead {
                 uid,
                 found: Found::Unknown,
@@ -130,11 +131,11 @@ impl World {
                     }
                     PatchOutcome::Applied(Box::new(row.view.clone()))
                 } else {
-                    PatchOutcome::Refused("a test of the patch failed".to_owned())
+                    PatchOutcome::Refused("a test operation in the patch failed".to_owned())
                 }
             }
-            // Only pods have labels and finalizers to change.
-            (Some(_), _) => PatchOutcome::Refused("a claim has no such thing".to_owned()),
+            // Only pods have labels and finalizers to patch.
+            (Some(_), _) => PatchOutcome::Refused("this patch does not apply to claims".to_owned()),
         };
         Command::RequestPatched {
             uid: patch.uid,
@@ -150,7 +151,7 @@ impl World {
         let outcome = server::write_child(&mut object, write, version, || self.limit_uid());
         if let Some(object) = object {
             self.limits.insert(limit.clone(), object.clone());
-            // The ledger sees the change, as a watch would show it.
+            // Deliver the change to the ledger, as a watch would.
             self.ledger
                 .handle(self.now, Command::LimitSeen(Box::new(object)));
         }

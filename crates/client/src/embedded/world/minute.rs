@@ -1,12 +1,13 @@
-//! Limits by the minute: of N slots, never more than N are let through in any minute. Only an embedded client has them,
-//! because Python's `"500/min"` means that there.
+//! Per-minute limits, which admit at most N slots in any 60-second window. Only embedded clients
+//! have them, to implement Python's `"500/min"`.
 //!
-//! The limit itself is an ordinary one: it has `slots` at once, and the others come back evenly, so that both make N
-//! together in a minute. A single request may still ask for more than `slots`. It takes all of them. It is *let through*
-//! when the limit was empty for as long as its other slots take to come back, and these count as used from then on.
+//! The underlying limit is an ordinary rate limit whose burst (`slots`) and refill per minute add
+//! up to N. A single request may still exceed the burst. It takes the whole burst, and is
+//! *admitted* once the limit has been idle (at level zero) for as long as the excess takes to
+//! refill. The excess counts as used from then on.
 //!
-//! So no minute has too much: what was let through before such a request had come back by the beginning of that pause,
-//! and what is let through after it waits until the request itself has come back.
+//! No window can exceed N: everything admitted before such a request had refilled by the start of
+//! that idle gap, and everything after it waits until the request itself has refilled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,27 +18,28 @@ use sluice_core::{
     Command, Decay, Lease, Level, LimitKey, LimitObject, LimitState, Parsed, Span, Tick, Units,
 };
 
-/// Nothing that was let through longer ago than this matters.
+/// The window length. Older admissions no longer matter.
 const MINUTE: Span = Span(60_001);
 
-/// The limits by the minute.
+/// The state of all per-minute limits.
 #[derive(Debug, Default)]
 pub(super) struct Minutes {
-    /// The largest request for each limit or family.
+    /// The maximum request size for each limit or family.
     most: BTreeMap<LimitKey, u32>,
     pauses: BTreeMap<LimitKey, Pause>,
 }
 
-/// When a limit is empty.
+/// The idle periods of a limit.
 #[derive(Clone, Copy, Debug)]
 struct Pause {
-    /// When all that was used will have come back.
+    /// When all used slots will have refilled.
     empty_at: Tick,
-    /// For how long it had been empty when slots were taken last. `None`: since it was made.
+    /// How long the limit had been idle when slots were last taken. `None` means since its
+    /// creation.
     before: Option<Span>,
 }
 
-/// The slots that a limit has at once, and how they come back.
+/// The burst and refill rate of a limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Rate {
     slots: Units,
@@ -53,19 +55,20 @@ impl Rate {
         })
     }
 
-    /// How long so many slots take to come back.
+    /// Returns how long `slots` take to refill.
     fn time(self, slots: Units) -> Span {
         let parts = slots.saturating_mul(self.decay.period.0);
         Span(parts.div_ceil(u64::from(self.decay.slots).max(1)))
     }
 
-    /// Slots of a request that are let through with it. The others it owed before.
+    /// Returns the slots that are admitted with a request. The remainder is earlier debt.
     fn through(self, take: &Take) -> Units {
         let (named, slots) = (Units::from(take.named), Units::from(take.slots));
         named.max(self.slots).min(slots)
     }
 
-    /// How long a request waits after it has taken all slots of a limit that had been empty for so long.
+    /// Returns how long a request must wait after taking the whole burst of a limit that had been
+    /// idle for `empty`.
     fn wait(self, take: &Take, empty: Option<Span>) -> Span {
         let through = self.through(take);
         let pause = self.time(through.saturating_sub(self.slots)).min(MINUTE);
@@ -81,7 +84,7 @@ impl Minutes {
         self.most.get(limit).or_else(family).copied()
     }
 
-    /// Notes a new status of a limit.
+    /// Records a new status of a limit.
     fn note(
         &mut self,
         limit: &LimitKey,
@@ -109,7 +112,8 @@ impl Minutes {
 }
 
 impl World {
-    /// Makes a limit one by the minute, with its largest request, or an ordinary one.
+    /// Marks a limit as per-minute with this maximum request size, or as ordinary if `most` is
+    /// `None`.
     pub(in crate::embedded) fn set_most(&mut self, limit: LimitKey, most: Option<u32>) {
         match most {
             Some(most) => self.minutes.most.insert(limit, most),
@@ -117,7 +121,7 @@ impl World {
         };
     }
 
-    /// Notes what a write has changed of a limit by the minute.
+    /// Records the effect of a status write on a per-minute limit.
     pub(super) fn note_minute(&mut self, limit: &LimitKey, old: &LimitState) {
         let Some(object) = self.limits.get(limit) else {
             return;
@@ -131,12 +135,13 @@ impl World {
         }
     }
 
-    /// Whether it has limits by the minute.
+    /// Returns whether there are any per-minute limits.
     pub(in crate::embedded) fn has_minutes(&self) -> bool {
         !self.minutes.most.is_empty()
     }
 
-    /// What a single request may take of a limit by the minute; `None` for every other limit.
+    /// Returns the burst and maximum request size of a per-minute limit, or `None` for any other
+    /// limit.
     pub(in crate::embedded) fn pace(&self, limit: &LimitKey) -> Option<Pace> {
         let most = self.minutes.most(limit)?;
         let family = || self.limits.get(&limit.parent()?.0);
@@ -147,7 +152,7 @@ impl World {
         })
     }
 
-    /// The least time until this request can be let through.
+    /// Returns a lower bound on the time until this request can be admitted.
     pub(in crate::embedded) fn least_wait(&self, takes: &[(LimitKey, Take)]) -> Span {
         let now = self.now.tick;
         let waits = takes.iter().filter_map(|(limit, take)| {
@@ -163,7 +168,8 @@ impl World {
         waits.max().unwrap_or(Span(0))
     }
 
-    /// Uses up the slots of a request beyond those that it has taken already. Returns when it is let through.
+    /// Charges the part of a request that exceeds the burst it has already taken. Returns the delay
+    /// until it is admitted.
     pub(in crate::embedded) fn let_through(&mut self, takes: &[(LimitKey, Take)]) -> Span {
         let rates = takes.iter().filter_map(|(limit, take)| {
             self.minutes.most(limit)?;
@@ -185,7 +191,7 @@ impl World {
         wait
     }
 
-    /// Raises the level of a limit, as another writer of its status would.
+    /// Raises the level of a limit, as an external status write would.
     fn use_up(&mut self, limit: &LimitKey, rate: Rate, parts: u64) {
         let version = self.next_version();
         let Some(object) = self.limits.get_mut(limit) else {

@@ -1,4 +1,4 @@
-//! Tests of limits by the minute, in virtual time.
+//! Tests of per-minute limits, in virtual time.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ struct Sim {
     world: World,
     limit: LimitKey,
     waiting: BTreeMap<Uid, u32>,
-    /// What was let through, and when, in milliseconds.
+    /// The admitted requests, as (time in milliseconds, slots).
     through: Vec<(u64, u32)>,
 }
 
@@ -64,7 +64,7 @@ impl Sim {
         self.grants();
     }
 
-    /// What the client does for each request that was granted.
+    /// Handles each granted request as the client would.
     fn grants(&mut self) {
         let is_granted = |uid: &&Uid| {
             let row = self.world.row(uid);
@@ -99,7 +99,7 @@ impl Sim {
         self.world.advance(at(end));
     }
 
-    /// The most that was let through in any minute.
+    /// Returns the most slots admitted in any 60-second window.
     fn most(&mut self) -> u32 {
         self.through.sort_unstable();
         let from = |(begin, _): &(u64, u32)| {

@@ -1,8 +1,8 @@
-//! The server of an embedded client: tables of limits, locks and claims, and the ledger that decides over them.
+//! The embedded server: tables of limits, locks and claims, and the ledger that manages them.
 //!
-//! Every effect of the ledger is carried out and answered before anything else happens, so no request is ever under way,
-//! lost or late. The world stores what an API server would store, and refuses what an API server would refuse. Only the
-//! ledger decides who gets a slot. The time is an argument. Tested through `Client::embedded`.
+//! Each effect of the ledger is applied and acknowledged synchronously, so no request is ever in
+//! flight, lost or late. The server stores and rejects what an API server would, and only the
+//! ledger decides who gets a slot. The caller supplies the time. Tested through `Client::embedded`.
 
 mod effects;
 mod minute;
@@ -21,15 +21,15 @@ use sluice_core::{
     MemoryBounds, Now, Options, Parsed, PatchOutcome, Span, Tick, Told, Uid, Version, server,
 };
 
-/// How long the result of an ended claim is kept for its first reader.
+/// How long a finished claim is retained so that its result can be read.
 const ENDED_KEPT: Span = Span::seconds(60);
-/// How often the claims of holders in this process are renewed: a third of the shortest lease.
+/// Renewal interval for the claims of in-process holders: a third of the shortest lease.
 const RENEW_EVERY: Span = Span::seconds(5);
 
-/// Holders that have lost their slots, and how. They are told after the world is unlocked.
+/// Holders that lost their slots, with the reason. They are notified after the server is unlocked.
 pub(super) type Losses = Vec<(Arc<dyn Holder>, Loss)>;
 
-/// Tables, and the ledger over them.
+/// The object tables and their ledger.
 #[derive(Debug)]
 pub(super) struct World {
     ledger: Ledger,
@@ -37,20 +37,20 @@ pub(super) struct World {
     version: u128,
     uids: u64,
     limits: BTreeMap<LimitKey, LimitObject>,
-    /// Boxed, because a table moves its entries.
+    /// Boxed, because the map moves its entries.
     rows: BTreeMap<Uid, Box<Row>>,
-    /// Claims that can be found by name: all except those of holders in this process.
+    /// Index by name of all claims except those of in-process holders.
     names: HashMap<String, Uid>,
-    /// How many claims have a holder in this process, and are renewed here.
+    /// Number of claims with an in-process holder, which the server renews.
     kept: usize,
     renew_at: Tick,
     pub(super) sessions: Sessions,
     losses: Losses,
-    /// How many claims wait.
+    /// Number of pending claims.
     waits: usize,
-    /// What the last claim asked for.
+    /// The most recently parsed request.
     pub(super) asked_last: Option<LastAsked>,
-    /// Effects of the ledger were put off. They are carried out at this time at the latest.
+    /// The deadline for applying deferred effects, if there are any.
     put_off: Option<Tick>,
     minutes: Minutes,
 }
@@ -88,8 +88,8 @@ impl World {
         }
     }
 
-    /// Sets the time. Claims of holders in this process are renewed before anything else is decided: they hold for as long
-    /// as this process lives.
+    /// Advances the clock. The claims of in-process holders are renewed before the ledger decides
+    /// anything else, so they last as long as the process.
     pub(super) fn advance(&mut self, now: Now) {
         self.now.tick = self.now.tick.max(now.tick);
         self.now.server = self.now.server.max(now.server);
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// When the world has to run again if no call comes before.
+    /// Returns when [`Self::tick`] is next due.
     pub(super) fn deadline(&self) -> Option<Tick> {
         let renew = (self.kept > 0).then_some(self.renew_at);
         [self.ledger.poll_deadline(), renew, self.put_off]
@@ -124,18 +124,18 @@ impl World {
             .min()
     }
 
-    /// Lets the ledger act on the time that has passed.
+    /// Fires the ledger's timers and applies the effects.
     pub(super) fn tick(&mut self) {
         self.ledger.handle(self.now, Command::Tick);
         self.settle();
     }
 
-    /// The holders that have lost their slots since the last call.
+    /// Returns the holders that have lost their slots since the last call.
     pub(super) fn take_losses(&mut self) -> Losses {
         std::mem::take(&mut self.losses)
     }
 
-    /// The time of the last call, by both clocks.
+    /// Returns the time of the last [`Self::advance`].
     pub(super) fn now(&self) -> Now {
         self.now
     }
@@ -156,7 +156,7 @@ impl World {
         self.limits.get(key)
     }
 
-    /// Creates a limit or lock. False if it exists already.
+    /// Creates a limit or lock. Returns `false` if it already exists.
     pub(super) fn create_limit(&mut self, key: LimitKey, spec: LimitSpec) -> bool {
         if self.limits.contains_key(&key) {
             return false;
@@ -172,7 +172,7 @@ impl World {
         format!("{:08}-limit", self.next_uid()).into()
     }
 
-    /// Changes the spec of a limit or lock. False if it does not exist.
+    /// Replaces the spec of a limit or lock. Returns `false` if it does not exist.
     pub(super) fn edit_limit(&mut self, key: &LimitKey, spec: LimitSpec) -> bool {
         let version = self.next_version();
         let Some(object) = self.limits.get_mut(key) else {
@@ -192,7 +192,8 @@ impl World {
         self.rows.get(uid).map(|row| &**row)
     }
 
-    /// Why a claim waits, if it does. A controller would write this into the status of the claim.
+    /// Returns why a claim is pending, if it is. A controller would write this to the claim's
+    /// status.
     pub(super) fn why_it_waits(&self, row: &Row) -> Option<Told> {
         let waits = row.phase() == ClaimPhase::Pending;
         waits.then(|| self.ledger.told(&row.view.uid, |_| true))?
@@ -215,7 +216,7 @@ impl World {
         self.ledger.handle(self.now, Command::RequestSeen(view));
     }
 
-    /// Writes a claim's spec, and shows it to the ledger.
+    /// Updates a claim's spec and delivers the change to the ledger.
     pub(super) fn write(&mut self, uid: &Uid, change: impl FnOnce(&mut Row)) {
         let version = self.next_version();
         let Some(row) = self.rows.get_mut(uid) else {
@@ -230,7 +231,8 @@ impl World {
             .handle(self.now, Command::RequestSeen(Box::new(view)));
     }
 
-    /// Stops renewing a claim here: it is found by its name from now on, and its next holder renews it.
+    /// Stops renewing a claim and indexes it by name, so that its next holder can find and renew
+    /// it.
     pub(super) fn let_go(&mut self, uid: &Uid) {
         let Some(row) = self.rows.get_mut(uid) else {
             return;
@@ -241,14 +243,14 @@ impl World {
         self.kept = self.kept.saturating_sub(1);
         let name = row.view.name.to_string();
         self.names.insert(name, uid.clone());
-        // Its lease begins here.
+        // Restart the lease.
         self.write(uid, |row| {
             row.spec.renew.seq = row.spec.renew.seq.saturating_add(1)
         });
     }
 
-    /// The holder in this process gives a claim back, and its slots are freed. No caller will read the claim again, so it
-    /// is deleted before the ledger asks for that.
+    /// Releases the claim of an in-process holder. No caller will read the claim again, so it is
+    /// deleted without waiting for the ledger to request that.
     pub(super) fn give_back(&mut self, uid: &Uid) {
         let version = self.next_version();
         let Some(mut row) = self.remove(uid) else {
@@ -277,10 +279,11 @@ impl World {
             .handle(self.now, Command::RequestVanished(Box::new(row.view)));
     }
 
-    /// Deletes a claim that was denied or timed out, after its client has seen that.
+    /// Deletes a denied or timed-out claim after its client has observed the result.
     pub(super) fn discard(&mut self, uid: &Uid) {
         if let Some(row) = self.rows.get_mut(uid) {
-            // Watches do not report the deletion: the last version that they showed says how the claim ended.
+            // Hide the deletion from watches: the last version that they delivered has the final
+            // phase.
             row.spec.session.clear();
         }
         self.delete(uid);
@@ -299,7 +302,7 @@ impl World {
     }
 }
 
-/// The ledger's key of a limit or lock.
+/// Returns the ledger's key for a limit or lock.
 pub(super) fn limit_key(kind: LimitKind, namespace: &str, object_name: &str) -> LimitKey {
     LimitKey::new(kind, namespace.into(), object_name.into())
 }
