@@ -1,9 +1,9 @@
-"""Concurrency limits, locks and rate limits over all pods and processes of a Kubernetes cluster.
+"""Concurrency limits, locks and rate limits across all pods and processes of a Kubernetes cluster.
 
     with sluice.concurrency("gpu"):
         train()
 
-Without a cluster, `with sluice.embedded({"gpu": 2}):` has the same limits inside this process.
+Without a cluster, `with sluice.embedded({"gpu": 2}):` provides the same limits in-process.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from ._lock_manager import Locks
 from ._sluice import Request, Slots, __version__, concurrency
 
 if "gevent.monkey" in sys.modules:
-    # Not when it is first needed: under gevent, threads can hang that import a module at the same time.
+    # Import eagerly: under gevent, threads that import a module concurrently can hang.
     importlib.import_module("._gevent", __name__)
 
 __all__ = [

@@ -1,4 +1,4 @@
-"""Waiting in asyncio, with any event loop that can read a socket: asyncio's own on Linux and macOS, and uvloop."""
+"""Support for asyncio. Works with any event loop that has `add_reader`: the default on Linux and macOS, and uvloop."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from ._sluice import Client, LoopWaker, Pending, Request, concurrency
 
 T = TypeVar("T")
 
-# An event loop alone refers to its waker, so that the two end together.
+# Only the event loop references its waker strongly, so they are collected together.
 _loop_wakers: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.ref[LoopWaker]] = weakref.WeakKeyDictionary()
 
 
 def loop_waker() -> LoopWaker:
-    """The waker of the running loop: it is called when something that the loop waits for may be there."""
+    """Returns the running loop's waker, which is called when a pending operation may have finished."""
     loop = asyncio.get_running_loop()
     known = _loop_wakers.get(loop)
     found = known and known()
@@ -28,18 +28,18 @@ def loop_waker() -> LoopWaker:
 
 
 def look() -> None:
-    """Lets the interpreter raise what another thread has injected into this one."""
+    """Does nothing, which lets the interpreter raise an exception that another thread has injected into this one."""
 
 
 async def given(value: T) -> T:
-    """What is there already."""
+    """Returns `value` without yielding to the event loop."""
     return value
 
 
 async def settled(pending: Pending[T]) -> T:
-    """Waits for it. Whatever ends this coroutine gives up, and gives back what came in the same moment."""
+    """Awaits an operation. On any exit it is cancelled, and a result that arrived at the same moment is released."""
     try:
-        # No variable keeps the waker: it owns the future, and so the task that runs this.
+        # Do not store the waker in a variable: it owns the future, and so the task that is running this coroutine.
         future = pending.start(asyncio.get_running_loop(), loop_waker())
         if future is not None:
             await future
@@ -49,5 +49,5 @@ async def settled(pending: Pending[T]) -> T:
 
 
 def remade(client: Client | None, names: dict[str, int], options: Options | None) -> Request:
-    """A request that comes out of a pickle."""
+    """Rebuilds a pickled request. Pickles refer to this function by name."""
     return (client.concurrency if client else concurrency)(names, **(options or {}))

@@ -1,4 +1,4 @@
-"""Clients, and the functions of the module, which use the client that `use` has named."""
+"""`Client`, and the module-level functions that delegate to the default client."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from ._sluice import Request, Slots, _warn
 
 
 class Client(_sluice.Client):
-    """A way to the limits of a cluster: `Client(namespace="team", holder="nightly report")`.
+    """A client for the limits of a cluster: `Client(namespace="team", holder="nightly report")`.
 
-    It connects when it is used first, with the ambient kubeconfig or as the pod that it runs in, and anew in a forked
-    child. As a context manager it is the client of the module's functions until the block ends.
+    It connects on first use, with the ambient kubeconfig or the in-cluster configuration, and reconnects in a forked
+    child. As a context manager, it is the default client until the block exits.
 
     With `pod=True`, in a pod that sets SLUICE_POD_NAME, slots are held until the pod terminates, without a lease.
     Use that only if this process's exit ends its container.
@@ -43,24 +43,24 @@ class Client(_sluice.Client):
 
     @property
     def _world(self) -> World:
-        """The limits of an embedded client, for test suites that hand them from one client to another."""
+        """The limits of an embedded client, for test suites that copy them between clients."""
         return World(self)
 
     @cached_property
     def locks(self) -> Locks:
-        """Locks by key and holder."""
+        """The lock manager, which identifies locks by key and holder."""
         return Locks(self)
 
     def lock(self, key: str, *, shared: bool = False, **options: Unpack[Holding]) -> Lock:
-        """A lock, with the manners of `threading.Lock`."""
+        """Returns a lock with the interface of `threading.Lock`."""
         return Lock(self, key, shared, options)
 
     def rate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-        """Takes from limits whose slots come back with time, and waits until that is possible. Nothing is held."""
+        """Takes slots from rate limits, waiting until they are available. Nothing is held afterwards."""
         _take(self, names, occupy, options).acquire()
 
     async def arate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-        """The same in asyncio."""
+        """Like `rate_limit()`, for asyncio."""
         await _take(self, names, occupy, options).aacquire()
 
     @overload
@@ -68,27 +68,27 @@ class Client(_sluice.Client):
     @overload
     def spent(self, names: str | Iterable[str], n: int) -> None: ...
     def spent(self, names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
-        """As `sluice.spent`."""
+        """See `sluice.spent`."""
         self._spent(_spent(names, n))
 
     def worker(self, name: str | None = None) -> Worker:
-        """This worker's own slots: `worker().concurrency("gpu")` takes `gpu:worker-1`.
+        """Returns a handle for per-worker limits: `worker().concurrency("gpu")` acquires `gpu:worker-1`.
 
-        By default SLUICE_WORKER, WORKER_ID or the pod's label says which worker this is.
+        By default, the name comes from SLUICE_WORKER, WORKER_ID or the pod's label.
         """
         return Worker(self, self._worker(name))
 
     def look(self, key: str) -> Limit | None:
-        """How much of a limit or lock is held, by whom, and how many wait. Takes nothing.
+        """Returns the usage, holders and queue length of a limit or lock, without acquiring it.
 
-        A lock is found by its name, or by `lock/deploy` where a limit has the same.
+        If a limit has the same name as a lock, use a key such as `lock/deploy` for the lock.
         """
         name, kinds = _kinds(key)
         found = (self._look([name], are_locks).wait()[0] for are_locks in kinds)
         return next(filter(None, found), None)
 
     async def alook(self, key: str) -> Limit | None:
-        """The same in asyncio."""
+        """Like `look()`, for asyncio."""
         name, kinds = _kinds(key)
         for are_locks in kinds:
             if found := (await settled(self._look([name], are_locks)))[0]:
@@ -96,15 +96,15 @@ class Client(_sluice.Client):
         return None
 
     def resume(self, text: str) -> Slots:
-        """Takes up what `Slots.detach()` has left, here or in another process. That is possible once."""
+        """Takes over the slots that `Slots.detach()` left, in this or another process. Works only once."""
         return self._resume(text).wait()
 
     async def aresume(self, text: str) -> Slots:
-        """The same in asyncio."""
+        """Like `resume()`, for asyncio."""
         return await settled(self._resume(text))
 
     def define(self, limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> None:
-        """Creates or changes limits of an embedded client."""
+        """Creates or updates the limits and locks of an embedded client."""
         for key, what in (limits or {}).items():
             most = in_a_minute(what)
             if key.endswith(":*"):
@@ -115,35 +115,35 @@ class Client(_sluice.Client):
             self._set_lock(key)
 
     def close(self, timeout: Time = 10.0) -> tuple[str, ...]:
-        """Ends it, and waits until all slots were given back; the names of claims that are left to their leases."""
+        """Closes the client and waits for all slots to be released. Returns the names of claims left to expire."""
         closing = self._close(timeout)
         forget_locks(self)
         return closing.wait()
 
     async def aclose(self, timeout: Time = 10.0) -> tuple[str, ...]:
-        """The same in asyncio."""
+        """Like `close()`, for asyncio."""
         closing = self._close(timeout)
         forget_locks(self)
         return await settled(closing)
 
 
 class Worker:
-    """Takes the slots of one worker, of limits that have some for each."""
+    """A handle for one worker's slots in per-worker limits."""
 
     def __init__(self, client: Client, name: str) -> None:
         self._client = client
         self.name = name
 
     def concurrency(self, names: Names, occupy: int = 1, **options: Unpack[Options]) -> Request:
-        """As `sluice.concurrency`."""
+        """See `sluice.concurrency`."""
         return self._client.concurrency(names, occupy, _worker=self.name, **options)
 
     def rate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-        """As `sluice.rate_limit`."""
+        """See `sluice.rate_limit`."""
         _take(self._client, names, occupy, options, self.name).acquire()
 
     async def arate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-        """As `sluice.arate_limit`."""
+        """See `sluice.arate_limit`."""
         await _take(self._client, names, occupy, options, self.name).aacquire()
 
     @overload
@@ -151,12 +151,12 @@ class Worker:
     @overload
     def spent(self, names: str | Iterable[str], n: int) -> None: ...
     def spent(self, names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
-        """As `sluice.spent`."""
+        """See `sluice.spent`."""
         self._client._spent([(f"{key}:{self.name}", slots) for key, slots in _spent(names, n)])
 
 
 def _kinds(key: str) -> tuple[str, tuple[bool, ...]]:
-    """The name in a key, and where it is looked for: among limits (`False`), then among locks (`True`)."""
+    """Returns the name in a key, and the kinds to search in order: limits (`False`) and locks (`True`)."""
     name = key.removeprefix("lock/")
     return name, (False, True) if name == key else (True,)
 
@@ -167,17 +167,17 @@ def _take(client: Client, names: Names, occupy: int, options: Taking, worker: st
 
 
 MOST_SPENT = 1_000_000
-"""What counts of a larger number, in either direction."""
+"""The maximum magnitude of one `spent()` call. Larger values are clamped."""
 
 
 def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> list[tuple[str, int]]:
-    """What was spent of each limit."""
+    """Normalizes the arguments of `spent()` to (key, slots) pairs."""
     if isinstance(names, Mapping):
         if n is not None:
             raise TypeError("spent() takes either a number or a mapping with numbers, not both")
         spent = dict(names)
     elif n is None:
-        raise TypeError("spent() needs a number, as in spent('llm-tokens', 1143)")
+        raise TypeError("spent() requires a number, such as spent('llm-tokens', 1143)")
     else:
         spent = dict.fromkeys([names] if isinstance(names, str) else names, n)
     for key, slots in spent.items():
@@ -187,7 +187,10 @@ def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> lis
 
 
 def embedded(limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> Client:
-    """Limits inside this process, for laptops and tests: `{"gpu": 2, "api": "5/s", "customer:*": 1}`."""
+    """Returns a client with in-process limits, for development and tests.
+
+    For example: `embedded({"gpu": 2, "api": "5/s", "customer:*": 1})`.
+    """
     made = Client(_embedded=True)
     made.define(limits, locks)
     return made
@@ -199,29 +202,29 @@ def _become(client: _sluice.Client | None) -> _sluice.Client | None:
 
 
 def client() -> Client:
-    """The client of the module's functions."""
+    """Returns the default client, which the module-level functions use."""
     return cast(Client, _sluice._current())
 
 
 def use(client: Client) -> Client:
-    """Makes this the client of the module's functions; returns the former one."""
+    """Sets the default client and returns the previous one."""
     former = cast(Client, _sluice._current())
     _become(client)
     return former
 
 
 def lock(key: str, *, shared: bool = False, **options: Unpack[Holding]) -> Lock:
-    """A lock, with the manners of `threading.Lock`. It is free again when this process, its pod or its node dies."""
+    """Returns a lock with the interface of `threading.Lock`. It is freed if this process, its pod or its node dies."""
     return Lock(None, key, shared, options)
 
 
 def rate_limit(names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-    """Takes from limits whose slots come back with time, and waits until that is possible. Nothing is held."""
+    """Takes slots from rate limits, waiting until they are available. Nothing is held afterwards."""
     client().rate_limit(names, occupy, **options)
 
 
 async def arate_limit(names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
-    """The same in asyncio."""
+    """Like `rate_limit()`, for asyncio."""
     await client().arate_limit(names, occupy, **options)
 
 
@@ -230,33 +233,33 @@ def spent(names: Mapping[str, int]) -> None: ...
 @overload
 def spent(names: str | Iterable[str], n: int) -> None: ...
 def spent(names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
-    """Says after a call how much more of a rate it has used than `rate_limit` took for it, or less if `n` is negative.
+    """Reports that a call used `n` more slots than `rate_limit` took for it, or fewer if `n` is negative.
 
-    The next request of this process for that limit takes so much more, or less. Returns at once and sends nothing.
+    This process's next request for that limit is adjusted by the difference. Returns immediately and sends nothing.
     """
     client()._spent(_spent(names, n))
 
 
 def worker(name: str | None = None) -> Worker:
-    """This worker's own slots: `worker().concurrency("gpu")` takes `gpu:worker-1`."""
+    """Returns a handle for per-worker limits: `worker().concurrency("gpu")` acquires `gpu:worker-1`."""
     return client().worker(name)
 
 
 def look(key: str) -> Limit | None:
-    """How much of a limit or lock is held, by whom, and how many wait. Takes nothing."""
+    """Returns the usage, holders and queue length of a limit or lock, without acquiring it."""
     return client().look(key)
 
 
 async def alook(key: str) -> Limit | None:
-    """The same in asyncio."""
+    """Like `look()`, for asyncio."""
     return await client().alook(key)
 
 
 def resume(text: str) -> Slots:
-    """Takes up what `Slots.detach()` has left, here or in another process. That is possible once."""
+    """Takes over the slots that `Slots.detach()` left, in this or another process. Works only once."""
     return client().resume(text)
 
 
 async def aresume(text: str) -> Slots:
-    """The same in asyncio."""
+    """Like `resume()`, for asyncio."""
     return await client().aresume(text)

@@ -1,4 +1,4 @@
-"""A caller that waits for what it holds itself never goes on: it is warned, once for each place."""
+"""Self-deadlock detection: warns once per call site when a caller waits for slots it already holds."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from ._sluice import Pending, Request, Slots, _warn
 
 
 class Own(NamedTuple):
-    """What the caller holds of something that it waits for."""
+    """A limit or lock that the caller is waiting for and already holds."""
 
     is_lock: bool
     key: str
     held: int
     asked: int
     is_around: bool
-    """Whether a block around the caller holds it. Else it comes from `acquire()`."""
+    """Whether an enclosing block holds it, rather than an `acquire()` call."""
 
 
 Owns: TypeAlias = list[dict[str, Any]]
@@ -27,7 +27,7 @@ Limits: TypeAlias = tuple[Limit | None, ...]
 
 
 def _is_alone() -> bool:
-    """Whether no other thread can give back what this one has acquired. Notebooks have threads, but only daemons."""
+    """Returns whether no other thread could release this thread's slots. Ignores daemon threads, as in notebooks."""
     others = [thread for thread in threading.enumerate() if thread is not threading.current_thread()]
     has_greenlets = "gevent.monkey" in sys.modules
     return not has_greenlets and all(it.daemon and not isinstance(it, threading._DummyThread) for it in others)
@@ -42,13 +42,13 @@ def _check(owns: list[Own], limits: Limits) -> None:
         what = f"lock {own.key}" if own.is_lock else f"limit {own.key}"
         share = "it" if own.is_lock else f"{own.held} of {slots} slots"
         if own.is_around:
-            at_once = "" if own.is_lock else "ask for all slots at once, or "
-            why = f"a block around it holds {share}: {at_once}end the outer block first"
+            at_once = "" if own.is_lock else "request all slots together, or "
+            why = f"an enclosing block holds {share}; {at_once}exit the outer block first"
         elif _is_alone():
-            why = f"this thread has acquired {share} already: release() that first"
+            why = f"this thread already holds {share}; call release() first"
         else:
             continue
-        _warn(f"this waits for {what}, and {why}")
+        _warn(f"possible deadlock: waiting for {what}, but {why}")
 
 
 def _limits(owns: list[Own]) -> list[str]:
@@ -56,13 +56,13 @@ def _limits(owns: list[Own]) -> list[str]:
 
 
 def tell(request: Request, owns: Owns) -> None:
-    """Warns a thread that waits."""
+    """Warns if a waiting thread is blocked by slots that it holds."""
     found = [Own(**own) for own in owns]
     _check(found, request._client._look(_limits(found), False).wait())
 
 
 async def awarn_and_wait(request: Request, owns: Owns, pending: Pending[Slots]) -> Slots:
-    """Warns a task that is waiting, and then waits for its slots."""
+    """Warns if a waiting task is blocked by slots that it holds, and then awaits the acquisition."""
     try:
         found = [Own(**own) for own in owns]
         _check(found, await settled(request._client._look(_limits(found), False)))

@@ -21,7 +21,7 @@ T = TypeVar("T")
 _NOT_STARTED = (Coroutine, Generator, AsyncGenerator, _GeneratorContextManagerBase)
 """Results whose code runs only after the call has returned."""
 _POSSIBLY_UNFINISHED = (Awaitable, concurrent.futures.Future, map, filter)
-"""Results that may or may not stand for more work."""
+"""Results that may represent unfinished work."""
 
 
 def decorate(request: Request | LockBase, function: Any) -> Any:

@@ -1,6 +1,6 @@
-"""Limits inside a process: its children and its tests never take slots of a cluster by mistake.
+"""Keeps the children and tests of a process with embedded limits from accidentally acquiring slots on a cluster.
 
-A forked child has the client of its parent, which refuses it. Any other child only has the environment.
+A forked child inherits its parent's client, which rejects it. Any other child is detected through the environment.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from . import _sluice
 from ._errors import ClientClosed
 
 PARENT = "SLUICE_EMBEDDED_IN"
-"""The process whose limits are inside it, for its children."""
+"""The environment variable that gives child processes the ID of the process with embedded limits."""
 
 _refusals: list[Callable[[], None]] = []
-# What children read while the program has named no client.
+# The value of that variable while the application has not set a client.
 _unnamed = os.environ.get(PARENT)
 
 
 def note(client: _sluice.Client | None) -> None:
-    """Tells later children where the limits of the module's functions are from now on."""
+    """Updates the environment so that future children know whether the default client is embedded."""
     value = _unnamed
     if client and not client._is_default:
         value = str(os.getpid()) if client.is_embedded else None
@@ -31,7 +31,7 @@ def note(client: _sluice.Client | None) -> None:
 
 
 def forbid(refuse: Callable[[], None]) -> None:
-    """Connects neither this process nor its children to a cluster. `refuse` raises the error."""
+    """Prevents this process and its children from connecting to a cluster. `guard` raises the error."""
     global _unnamed
     _refusals.append(refuse)
     _unnamed = str(os.getpid())
@@ -39,11 +39,11 @@ def forbid(refuse: Callable[[], None]) -> None:
 
 
 def check(is_default: bool) -> None:
-    """Raises an error if this process should not connect to a cluster. A program that names a client may do so."""
+    """Raises if this process must not connect to a cluster. In a child process, an explicit client may connect."""
     for refuse in _refusals:
         refuse()
     if is_default and (parent := os.environ.get(PARENT)):
         raise ClientClosed(
-            f"the limits of this program are inside process {parent}, which has started this one: "
-            "make others here with sluice.embedded(), or name a cluster with sluice.use(sluice.Client())"
+            f"this application's limits are embedded in its parent process {parent}; "
+            "create new limits here with sluice.embedded(), or select a cluster with sluice.use(sluice.Client())"
         )

@@ -1,4 +1,4 @@
-"""What can go wrong. Every error is a SluiceError, and the built-in that people catch already."""
+"""Exceptions. Each is a `SluiceError`, and also subclasses the matching built-in exception where there is one."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ if TYPE_CHECKING:
 
 
 class SluiceError(Exception):
-    """Anything that this package raises."""
+    """Base class of this package's exceptions."""
 
 
 class AcquireError(SluiceError):
-    """Nothing was acquired."""
+    """An acquisition failed, and nothing is held."""
 
     retryable = False
     """Whether the same call may succeed later."""
@@ -30,30 +30,30 @@ class AcquireError(SluiceError):
     ) -> None:
         super().__init__(message)
         self.request = request
-        """What was asked for, as in `gpu=2, lock deploy`."""
+        """A summary of the request, such as `gpu=2, lock deploy`."""
         self.keys = keys
-        """The limits and locks that it names, for `sluice.look`."""
+        """The keys of the requested limits and locks, for `sluice.look`."""
         self.waited = waited
-        """For how many seconds it waited."""
+        """How long the request waited, in seconds."""
         self.limits = limits
-        """What was asked for, as it was when this gave up: how much is held, by whom, and how many wait."""
+        """The usage, holders and queue length of each requested limit and lock when the request failed."""
         self.ahead = ahead
-        """How many requests were before it in the queue. A controller says so after some seconds: `None` before."""
+        """The number of requests ahead in the queue. `None` until the controller reports it, after a few seconds."""
 
     @property
     def holders(self) -> tuple[str, ...]:
-        """Who holds, in their own words where those can be read."""
+        """The current holders, by their descriptions where those are readable."""
         return tuple(dict.fromkeys(holder for limit in self.limits for holder in limit.holders))
 
 
 class AcquireTimeout(AcquireError, TimeoutError):
-    """Not granted in time. The message says who holds."""
+    """The request was not granted in time. The message lists the holders."""
 
     retryable = True
 
 
 class NotFree(AcquireError):
-    """Tried once (`wait=False`), and it was taken. The message says who holds."""
+    """The slots were in use and `wait=False` was set. The message lists the holders."""
 
     retryable = True
 
@@ -63,34 +63,34 @@ class LimitMissing(AcquireError, LookupError):
 
 
 class Denied(AcquireError, ValueError):
-    """It can never be granted: more than the limit has, or no valid request."""
+    """The request can never be granted: it is invalid, or exceeds the size of a limit."""
 
 
 class IdConflict(AcquireError):
-    """The id belongs to another request, or to another user."""
+    """The id belongs to a different request or user."""
 
 
 class Forbidden(AcquireError, PermissionError):
-    """The API server refuses this user."""
+    """The API server denied access to this user."""
 
 
 class Unavailable(AcquireError, ConnectionError):
-    """There is no connection to a cluster, or no answer."""
+    """The cluster is unreachable or did not respond."""
 
     retryable = True
 
 
 class ClientClosed(AcquireError):
-    """The client was closed, or belongs to the parent of this process."""
+    """The client was closed, or belongs to the parent process."""
 
 
 class SlotsLost(SluiceError):
-    """What was held is held no more, and was not given back by this code."""
+    """The slots are no longer held, although this code did not release them."""
 
 
 class ReleaseFailed(SluiceError):
-    """It was not confirmed that the slots were given back. They are free when their lease has expired."""
+    """The release was not confirmed. The slots are freed when their lease expires."""
 
 
 class LockNotHeld(SluiceError, ValueError):
-    """Another holder has this lock, or none."""
+    """The lock is free or belongs to another holder."""

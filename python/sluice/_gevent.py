@@ -1,7 +1,7 @@
-"""Waits under gevent: the other greenlets of the thread run meanwhile. Only imported where gevent is in use.
+"""Support for gevent: a waiting greenlet lets the others in its thread run. Imported only if gevent is in use.
 
-All greenlets of a thread share one waker, so that a thousand of them need no thousand sockets. The loop listens to it
-only while one of them waits: else `gevent.wait()` would never end.
+All greenlets of a thread share one waker, and so one socket. The hub watches that socket only while a greenlet is
+waiting, because `gevent.wait()` would otherwise never return.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ import gevent
 from gevent import monkey
 from gevent.event import Event
 
-# Else these are imported when they are first needed, perhaps by several threads at once.
+# Import these eagerly, because several threads might otherwise import them concurrently.
 from . import _deadlock as _deadlock
 from . import _log as _log
 from ._sluice import LoopWaker
 
 
 class Turn:
-    """What one greenlet waits for. The loop's waker treats it as a future of asyncio."""
+    """The event that one greenlet waits on. It has the parts of `asyncio.Future` that `LoopWaker` uses."""
 
     def __init__(self) -> None:
         self._event = Event()
@@ -33,7 +33,7 @@ class Turn:
 
 
 class Hall:
-    """Where the greenlets of one thread wait."""
+    """Wakes the waiting greenlets of one thread."""
 
     def __init__(self, hub: Any) -> None:
         self.loop_waker = LoopWaker()
@@ -42,7 +42,7 @@ class Hall:
         self.turn = Turn
 
     def wait(self, turn: Turn) -> None:
-        """Lets other greenlets run until the loop's waker has woken this one, or an exception is raised in it."""
+        """Yields to other greenlets until `waiter` is woken or an exception is raised in this greenlet."""
         if not self._waiting:
             self._watcher.start(self.loop_waker)
         self._waiting += 1
@@ -54,16 +54,16 @@ class Hall:
                 self._watcher.stop()
 
     def leave(self) -> None:
-        """Stops listening, even if greenlets wait."""
+        """Stops watching the socket, even if greenlets are waiting."""
         self._watcher.stop()
 
 
-# By the hub of the thread.
+# One waker per hub, and so per thread.
 _halls: weakref.WeakKeyDictionary[Any, Hall] = weakref.WeakKeyDictionary()
 
 
 def hall() -> Hall | None:
-    """That of this thread; `None` if gevent has not replaced `threading`, whose locks then block the thread too."""
+    """Returns this thread's waker, or `None` if `threading` is not patched and so its locks block the thread too."""
     if not monkey.is_module_patched("threading"):
         return None
     hub = gevent.get_hub()
@@ -74,7 +74,7 @@ def hall() -> Hall | None:
 
 
 def _after_fork() -> None:
-    """A child would take from the sockets what is meant for its parent."""
+    """Discards the inherited wakers, because the child would otherwise consume its parent's wakeups."""
     for of_parent in list(_halls.values()):
         of_parent.leave()
     _halls.clear()

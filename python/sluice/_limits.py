@@ -1,4 +1,4 @@
-"""Limits as Python has them: what embedded ones are made of, and what is to be seen of any."""
+"""Value types for limits: specs for creating them, and snapshots of their state."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ _LONGEST_PERIOD = 86400
 
 
 def uid(key: str) -> UUID:
-    """An id that follows from the key, so that it is the same in every process, and after a limit was made anew."""
+    """Returns a UUID derived from the key, which is stable across processes and when the limit is recreated."""
     return uuid5(NAMESPACE_URL, f"sluice.dev/limits/{key}")
 
 
 class Rate(NamedTuple):
-    """Slots that come back with time: `Rate(5, per=1)` is five a second, and at most five at once."""
+    """A rate limit: `Rate(5, per=1)` refills five slots per second, with a burst of five."""
 
     slots: int
     per: float = 1.0
 
     @classmethod
     def parse(cls, text: str) -> Rate:
-        """Reads `5/s`, `300/min`, `10/15s`."""
+        """Parses a rate such as `5/s`, `300/min` or `10/15s`."""
         found = re.fullmatch(r"(\d+)\s*/\s*(\d*)\s*(s|min|h|d)", text.strip())
         if not found:
             raise ValueError(f"invalid rate {text!r}: expected a value such as 5/s, 300/min or 10/15s")
@@ -38,58 +38,58 @@ class Rate(NamedTuple):
 
 
 class Grant(NamedTuple):
-    """What is held of one limit or lock."""
+    """The held slots of one limit or lock."""
 
     key: str
     slots: int
     """0 for a lock."""
     token: int
-    """The fencing token: higher than that of every earlier holder of the same slot."""
+    """The fencing token, which is greater than that of every earlier holder of the same slot."""
     namespace: str
     is_lock: bool
 
     @property
     def uid(self) -> UUID:
-        """As `Limit.uid`."""
+        """See `Limit.uid`."""
         return uid(self.key)
 
 
 class Limit(NamedTuple):
-    """What there is to be seen of a limit or lock."""
+    """A snapshot of a limit or lock."""
 
     key: str
     slots: int | None
     """`None` for a lock."""
     held: int
     coming_back: int
-    """Slots of a rate that were used and come back with time."""
+    """The number of used slots of a rate limit that have yet to refill."""
     waiting: int
-    """How many requests wait."""
+    """The number of waiting requests."""
     holders: tuple[str, ...]
-    """Who holds, in their own words where those can be read."""
+    """The current holders, by their descriptions where those are readable."""
     idle: str
-    """Why it grants nothing, as in `is paused`; empty if it grants."""
+    """Why nothing is granted, such as `is paused`. Empty in normal operation."""
     decay: tuple[int, int] | None = None
-    """Of a rate: `(1, 10)` if one slot comes back every 10 seconds."""
+    """The refill rate of a rate limit: `(1, 10)` is one slot every 10 seconds."""
 
     @property
     def uid(self) -> UUID:
-        """An id that follows from the key. Events of `sluice.prefect` have it."""
+        """A UUID derived from the key. `sluice.prefect` uses it in events."""
         return uid(self.key)
 
 
 Spec: TypeAlias = int | str | Rate | Limit | Mapping[str, Any]
-"""A limit: a number of slots, a rate such as `"5/s"`, the `spec` of a ConcurrencyLimit, or what `look` has shown."""
+"""A limit: a number of slots, a rate such as `"5/s"`, the `spec` of a ConcurrencyLimit, or a result of `look`."""
 
 
 def in_a_minute(what: Spec) -> int | None:
-    """The slots of a text with a period of one minute, as in `500/min` and `500/60s`; `None` for everything else."""
+    """Returns the slots of a rate string with a one-minute period, such as `500/min` or `500/60s`, or else `None`."""
     rate = Rate.parse(what) if isinstance(what, str) else None
     return rate.slots if rate and rate.per == 60 else None
 
 
 def spec(what: Spec) -> str:
-    """The `spec` of a ConcurrencyLimit, as JSON."""
+    """Returns the `spec` of a ConcurrencyLimit as JSON."""
     if isinstance(what, str):
         what = Rate.parse(what)
     if isinstance(what, Limit):

@@ -1,4 +1,4 @@
-"""One lock, for code that expects a `threading.Lock`."""
+"""A cluster-wide lock with the interface of `threading.Lock`."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class Lock(LockBase):
         self._retain(self._ask({**self._options, "wait": True, "timeout": math.inf, "max_retries": None}).acquire())
 
     def locked(self) -> bool:
-        """Whether it is held, in the whole cluster."""
+        """Returns whether the lock is held anywhere in the cluster."""
         client = self._client or _sluice._current()
         found = client._look([self.key], True).wait()[0]
         return found is not None and found.held > 0
@@ -79,7 +79,7 @@ class Lock(LockBase):
         return cast(F, decorate(self, function))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # What is sent to another process has acquired nothing there.
+        # The unpickled copy does not hold the lock.
         return Lock, (self._client, self.key, self._shared, self._options)
 
     def __repr__(self) -> str:

@@ -1,4 +1,4 @@
-"""Locks by key and holder: everyone who says the same text is the same holder, in this process or another."""
+"""Locks by key and holder. Callers that pass the same holder string are the same holder, even across processes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def forget_locks(client: Client) -> None:
 
 
 class Locks:
-    """Any text is a key. Locks that do not exist are created, and deleted when they were not used for an hour."""
+    """A lock manager. Any string is a valid key. Locks are created on demand and deleted after an hour without use."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -44,42 +44,42 @@ class Locks:
         _held.discard((self._client, key, holder))
 
     def acquire(self, key: str, holder: str, timeout: Time | None = None, hold: Time | None = None) -> bool:
-        """Whether that holder has the lock; `False` if it was not free within `timeout` seconds, and 0 tries once.
+        """Acquires the lock for `holder`. Returns `False` if it is not free within `timeout` seconds; 0 tries once.
 
-        After `hold` seconds it is free, whatever the holder does.
+        After `hold` seconds the lock is freed, whatever the holder does.
         """
         return self._retain(key, holder, is_acquired=self._manager.acquire(key, holder, timeout, hold).wait())
 
     async def aacquire(self, key: str, holder: str, timeout: Time | None = None, hold: Time | None = None) -> bool:
-        """The same in asyncio."""
+        """Like `acquire()`, for asyncio."""
         return self._retain(key, holder, is_acquired=await settled(self._manager.acquire(key, holder, timeout, hold)))
 
     def release(self, key: str, holder: str) -> bool:
-        """Whether that holder had the lock until now. `LockNotHeld` if another one has it."""
+        """Releases the lock and returns whether `holder` held it. Raises `LockNotHeld` if another holder has it."""
         self._forget(key, holder)
         return self._manager.release(key, holder).wait()
 
     async def arelease(self, key: str, holder: str) -> bool:
-        """The same in asyncio."""
+        """Like `release()`, for asyncio."""
         self._forget(key, holder)
         return await settled(self._manager.release(key, holder))
 
     def holder(self, key: str) -> str | None:
-        """Who has it; `None` if it is free."""
+        """Returns the current holder, or `None` if the lock is free."""
         return self._manager.holder(key).wait()
 
     def is_locked(self, key: str) -> bool:
-        """Whether it is held."""
+        """Returns whether the lock is held."""
         return self._manager.is_locked(key).wait()
 
     def is_lock_holder(self, key: str, holder: str) -> bool:
-        """Whether this holder has it."""
+        """Returns whether `holder` holds the lock."""
         return self._manager.is_lock_holder(key, holder).wait()
 
     def wait_for(self, key: str, timeout: Time | None = None) -> bool:
-        """Waits until it is free, or its present holder has it no more, and takes nothing."""
+        """Waits until the lock is free or its current holder no longer has it. Does not acquire the lock."""
         return self._manager.wait_for(key, timeout).wait()
 
     async def await_for(self, key: str, timeout: Time | None = None) -> bool:
-        """The same in asyncio."""
+        """Like `wait_for()`, for asyncio."""
         return await settled(self._manager.wait_for(key, timeout))

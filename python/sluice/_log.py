@@ -1,4 +1,4 @@
-"""What the SDK logs, in `logging` under the name `sluice`."""
+"""Emits the SDK's log records to the logger `sluice`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ LOGGER = logging.getLogger("sluice")
 
 
 def tell(level: int, text: str, fields: dict[str, str]) -> None:
-    """Logs a record: `acquired gpu=1 (claim=claim-x, waited_seconds=0.25)`. Its attribute `sluice` has the fields."""
+    """Logs a record such as `acquired gpu=1 (claim=claim-x, waited_seconds=0.25)`.
+
+    The record's `sluice` attribute contains the fields.
+    """
     shown = [text, fields.get("request", "")]
     more = ", ".join(f"{name}={value}" for name, value in fields.items() if name not in ("request", "id", "follows"))
     if more:

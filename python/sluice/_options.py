@@ -1,4 +1,4 @@
-"""The keywords of requests, for type checkers: docs/claims.md says what each means."""
+"""Types and validation for the keyword arguments of requests. docs/claims.md describes each option."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from ._limits import Spec
 from ._sluice import _warn
 
 Names: TypeAlias = str | Iterable[str] | Mapping[str, int] | None
-"""`"gpu"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`; nothing asks for nothing."""
+"""`"gpu"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`. `None` or an empty value requests nothing."""
 
 Time: TypeAlias = float | timedelta
 """Seconds, or a timedelta."""
 
 
 class Common(TypedDict, total=False):
-    """What every request may say."""
+    """Options of every request."""
 
     timeout: Time | None
     wait: bool
@@ -29,14 +29,14 @@ class Common(TypedDict, total=False):
 
 
 class Taking(Common, total=False):
-    """What a request may say that takes and holds nothing."""
+    """Options of a rate limit request, which holds nothing."""
 
     n: int
-    """The same as `occupy`."""
+    """An alias for `occupy`."""
 
 
 class Holding(Common, total=False):
-    """What a request may say that holds something."""
+    """Options of a request that holds slots or locks."""
 
     lease: Time | None
     max_hold: Time | None
@@ -46,7 +46,7 @@ class Holding(Common, total=False):
 
 
 class Options(Holding, total=False):
-    """What a request for slots may say."""
+    """Options of `concurrency()`."""
 
     lock: str | Iterable[str]
     shared: str | Iterable[str]
@@ -54,14 +54,14 @@ class Options(Holding, total=False):
 
 
 def unknown(name: str, call: str = "concurrency", known: Iterable[str] = Options.__annotations__) -> str:
-    """The message for a keyword that does not exist, with the one that was probably meant."""
+    """Returns the message for an unknown keyword, suggesting the closest match."""
     near = difflib.get_close_matches(name, list(known), n=1)
     hint = f". Did you mean '{near[0]}'?" if near else ""
     return f"{call}() got an unexpected keyword argument '{name}'{hint}"
 
 
 def warn_if_unknown(name: str) -> None:
-    """Warns of an unknown keyword whose value is `None`."""
+    """Warns about an unknown keyword whose value is `None`."""
     if name not in Options.__annotations__ and name != "_worker":
         _warn(unknown(name))
 

@@ -1,4 +1,4 @@
-"""Embedded limits as a mapping: `one._world.pools["gpu"] = other._world.pools["gpu"]` makes the same limit again."""
+"""Embedded limits as a mapping: `one._world.pools["gpu"] = other._world.pools["gpu"]` copies a limit's definition."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Pools:
 
 
 class World:
-    """What an embedded client consists of."""
+    """The state of an embedded client."""
 
     def __init__(self, client: Client) -> None:
         self.pools = Pools(client)

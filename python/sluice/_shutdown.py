@@ -1,4 +1,4 @@
-"""The end of a process, and its forks: what it holds or keeps is given back, and a child begins anew."""
+"""Exit and fork hooks: held and pooled slots are released at exit, and a forked child starts without connections."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import threading
 from . import _embedded, _sluice
 
 WITHIN = 10.0
-"""Most seconds that the end of a process waits for the API server."""
+"""How long process exit waits for the API server, in seconds."""
 
 LAST = -100
 """The priority of a `multiprocessing` finalizer that runs after the process has joined its own children."""
@@ -43,9 +43,9 @@ def _close_after_threads() -> None:
 
 
 def connected(is_default: bool) -> None:
-    """This process is about to connect to a cluster, which the program has not named if it is the default."""
+    """Prepares this process to connect to a cluster. `is_default` is set for the implicit default client."""
     _embedded.check(is_default)
-    # A child of `multiprocessing` ends without `atexit`.
+    # A `multiprocessing` child exits without running `atexit` handlers.
     util = sys.modules.get("multiprocessing.util")
     process = sys.modules.get("multiprocessing.process")
     if util and process and process.parent_process() is not None:

@@ -1,4 +1,4 @@
-"""The part that is written in Rust: `python/src`."""
+"""Type stubs for the native extension module in `python/src`."""
 
 from asyncio import AbstractEventLoop, Future
 from collections.abc import Callable, Coroutine

@@ -1,10 +1,11 @@
-"""The fixture `sluice_limits`: each test that names it has limits of its own, and reaches no cluster.
+"""The `sluice_limits` fixture: each test that uses it gets isolated limits and never contacts a cluster.
 
 def test_report(sluice_limits):
     sluice_limits({"gpu": 2}, locks=["deploy"])
-    report()  # takes a slot by sluice.concurrency("gpu")
+    report()  # acquires a slot with sluice.concurrency("gpu")
 
-With `sluice_cluster = false` in the configuration of pytest, a test that forgets it fails, and takes nothing.
+With `sluice_cluster = false` in the pytest configuration, a test that omits the fixture fails instead of acquiring
+slots on a cluster.
 """
 
 from __future__ import annotations
@@ -21,31 +22,31 @@ from ._limits import Spec
 
 
 class SetLimits(Protocol):
-    """Creates or changes limits and locks of this test; returns its client."""
+    """Creates or updates this test's limits and locks, and returns its client."""
 
     def __call__(self, limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> sluice.Client: ...
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Adds the option."""
-    parser.addini("sluice_cluster", "whether tests may take slots of a cluster", type="bool", default=True)
+    """Registers the `sluice_cluster` option."""
+    parser.addini("sluice_cluster", "whether tests may acquire slots on a cluster", type="bool", default=True)
 
 
 def _refuse() -> None:
     pytest.fail(
-        "this would take slots of a cluster: name the fixture sluice_limits, or run with -o sluice_cluster=true"
+        "this test would acquire slots on a cluster; use the sluice_limits fixture, or run with -o sluice_cluster=true"
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Refuses clusters, if that is the option."""
+    """Forbids cluster connections if `sluice_cluster` is false."""
     if not config.getini("sluice_cluster"):
         _embedded.forbid(_refuse)
 
 
 @pytest.fixture
 def sluice_limits() -> Iterator[SetLimits]:
-    """Limits inside this process, for one test."""
+    """Provides in-process limits for one test."""
     with sluice.embedded() as client:
 
         def set_limits(limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> sluice.Client:

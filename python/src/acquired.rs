@@ -1,4 +1,5 @@
-//! Remembers what each thread holds from `acquire()`, which has no block: a thread that waits for itself is warned.
+//! Tracks the slots that each thread holds from `acquire()` rather than a `with` block, for
+//! self-deadlock warnings.
 //!
 //! Tested by `tests/test_nested.py`.
 
@@ -17,10 +18,10 @@ struct Acquired {
     thread: u64,
 }
 
-/// Never locked while Python runs, so that it is free when the process forks.
+/// Never locked while Python code runs, so it is always unlocked at a fork.
 static ACQUIRED: Mutex<Vec<Acquired>> = Mutex::new(Vec::new());
 
-/// Remembers what this thread has acquired.
+/// Records slots that the current thread has acquired.
 pub(crate) fn note(py: Python<'_>, slots: &Slots) -> PyResult<()> {
     let (held, thread) = (Arc::downgrade(slots.held()), this_thread(py)?);
     let is_live = |it: &Acquired| it.held.strong_count() > 0;
@@ -28,7 +29,7 @@ pub(crate) fn note(py: Python<'_>, slots: &Slots) -> PyResult<()> {
     Ok(())
 }
 
-/// What this thread has acquired and still holds.
+/// Returns the tokens of the slots that the current thread has acquired and still holds.
 pub(crate) fn by_this_thread(py: Python<'_>) -> PyResult<Vec<Token>> {
     let thread = this_thread(py)?;
     let acquired = locked(&ACQUIRED);

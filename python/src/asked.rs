@@ -1,4 +1,4 @@
-//! Reads a request from Python, and passes it on to the SDK.
+//! Parses the Python arguments of a request and starts it in the SDK.
 
 use std::pin::Pin;
 use std::sync::LazyLock;
@@ -20,14 +20,14 @@ use crate::site::warn;
 use crate::spec::template;
 use crate::{time, with};
 
-/// Everything that a request asks for.
+/// The parsed arguments of a request.
 pub(crate) struct Asked {
     pub(crate) slots: Vec<(String, u32)>,
-    /// `None` for most requests, which only name limits.
+    /// `None` for the common case of a request that only names limits.
     options: Option<Box<Options>>,
 }
 
-/// The options of a request, beside its limits.
+/// The keyword options of a request.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) lock: Vec<String>,
@@ -50,16 +50,16 @@ pub(crate) struct Options {
     takes: bool,
 }
 
-/// What errors say of a request.
+/// The details of a request that its exceptions include.
 #[derive(Default)]
 pub(crate) struct Named {
-    /// The limits and locks that it names.
+    /// The requested limits and locks.
     pub(crate) keys: Vec<String>,
-    /// With a timeout of 0 it tries once.
+    /// Whether the timeout is 0, which means a single attempt.
     pub(crate) has_no_time: bool,
 }
 
-/// Reads one text or several.
+/// Extracts a string or an iterable of strings.
 fn texts(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     match value.cast::<PyString>() {
         Ok(text) => Ok(vec![text.to_str()?.to_owned()]),
@@ -71,10 +71,10 @@ fn texts(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
 }
 
 fn count(slots: i64) -> PyResult<u32> {
-    u32::try_from(slots).map_err(|_| invalid(format!("{slots} is no number of slots")))
+    u32::try_from(slots).map_err(|_| invalid(format!("invalid number of slots: {slots}")))
 }
 
-/// Reads the limits: `"gpu"`, `["gpu", "db"]`, `{"gpu": 2}`, or `None`.
+/// Parses the limits argument: `"gpu"`, `["gpu", "db"]` or `{"gpu": 2}`.
 fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>> {
     if let Ok(name) = names.cast::<PyString>() {
         let name = name.to_str()?;
@@ -136,7 +136,7 @@ impl Options {
                 }
             }
         }
-        // A worker's slots exist only in a family.
+        // Per-worker slots exist only in a family.
         if let (Some(_), Some(template)) = (&options.worker, &mut options.create) {
             template.per_worker.get_or_insert_default();
         }
@@ -144,7 +144,8 @@ impl Options {
     }
 }
 
-/// Warns of a misspelt option whose value is `None`. The request is still what the caller meant, so it is not an error.
+/// Warns about an unknown option whose value is `None`. It is not an error, because the request is
+/// unaffected.
 fn warn_if_unknown(py: Python<'_>, name: &str) -> PyResult<()> {
     static WARN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let warn = WARN.import(py, "sluice._options", "warn_if_unknown")?;
@@ -157,12 +158,12 @@ fn if_missing(value: &Bound<'_, PyAny>) -> PyResult<ClaimIfMissing> {
         "wait" => Ok(ClaimIfMissing::Wait),
         "ignore" => Ok(ClaimIfMissing::Ignore),
         other => Err(invalid(format!(
-            "if_missing is 'deny', 'wait' or 'ignore', not {other:?}"
+            "invalid if_missing {other:?}: expected 'deny', 'wait' or 'ignore'"
         ))),
     }
 }
 
-/// The options of requests that set none.
+/// The default options.
 static NOTHING_MORE: LazyLock<Options> = LazyLock::new(Options::default);
 
 impl Asked {
@@ -223,19 +224,20 @@ impl Asked {
         self.options.as_deref().unwrap_or(&NOTHING_MORE)
     }
 
-    /// Whether the request may end because it was not granted in time.
+    /// Returns whether the request can fail by not being granted in time.
     pub(crate) fn gives_up(&self) -> bool {
         !self.waits() || self.options().timeout.is_some()
     }
 
-    /// Whether the request may wait in the queue.
+    /// Returns whether the request may wait in the queue.
     pub(crate) fn waits(&self) -> bool {
         let options = self.options();
         let tries_once = options.tries_once || options.timeout == Some(Duration::ZERO);
         !tries_once && options.max_retries.is_none()
     }
 
-    /// How much the request asks for of something that is held. A shared lock may be held twice, so it is not counted.
+    /// Returns how many slots the request needs of a limit or lock that is already held. Shared
+    /// locks can be held twice and do not count.
     pub(crate) fn asks_for(&self, held: &Token) -> Option<u32> {
         if held.lock {
             return self.options().lock.contains(&held.key).then_some(1);
@@ -244,7 +246,7 @@ impl Asked {
         slots.find(|(key, _)| *key == held.key).map(|it| it.1)
     }
 
-    /// What errors say of the request.
+    /// Returns the details to include in this request's exceptions.
     pub(crate) fn named(&self) -> Named {
         let slots = self.slots.iter().map(|(key, _)| key);
         let options = self.options();
@@ -255,7 +257,7 @@ impl Asked {
         }
     }
 
-    /// Begins to acquire. If the request is not granted, the SDK writes the reason to `why`.
+    /// Starts the acquisition. If it is not granted, the SDK stores the reason in `explanation`.
     pub(crate) fn begin(
         &self,
         client: &client::Client,
@@ -307,7 +309,7 @@ impl Asked {
         })
     }
 
-    /// Takes slots from a rate. Nothing is held afterwards.
+    /// Starts taking slots from rate limits. Nothing is held afterwards.
     fn take(
         &self,
         client: &client::Client,
@@ -341,13 +343,13 @@ impl Asked {
     }
 }
 
-/// An acquisition under way.
+/// An acquisition in progress.
 pub(crate) enum Acquiring {
     Waits(Acquisition),
     Other(Pin<Box<dyn Future<Output = Acquired> + Send>>),
 }
 
-/// The result of an acquisition; `None` if slots were taken for a rate, which are not held.
+/// The result of an acquisition. `None` for a rate limit, whose slots are not held.
 pub(crate) type Acquired = Result<Option<client::Slots>, TryAcquireError>;
 
 impl Future for Acquiring {

@@ -1,4 +1,4 @@
-//! Connects a process to limits and locks. It connects on first use, and again in a forked child.
+//! The native `Client` class. It connects lazily, and reconnects in a forked child.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,20 +25,22 @@ use crate::spec::template;
 use crate::wait::wait;
 use crate::{locked, logs, time};
 
-/// A client: of the cluster, or of limits inside this process.
+/// A client for a cluster or for embedded limits.
 #[pyclass(frozen, subclass, weakref, module = "sluice._sluice", name = "Client")]
 pub(crate) struct Client {
     options: Options,
     connection: Arc<Mutex<Connection>>,
-    /// Set for a client of limits inside this process.
+    /// The store of an embedded client.
     embedded: Option<Own<Arc<Embedded>>>,
-    /// The client was made because the program named none. When it is closed, the next use makes another.
+    /// Whether this is the implicit default client, which is replaced on the next use after it is
+    /// closed.
     is_default: AtomicBool,
     was_closed: AtomicBool,
 }
 
 impl Client {
-    /// Calls a function with the client of the SDK. The function must not call Python.
+    /// Calls `work` with the SDK client, connecting first if needed. `work` must not call into
+    /// Python.
     pub(crate) fn with<T>(
         &self,
         py: Python<'_>,
@@ -50,28 +52,28 @@ impl Client {
             connection => matches!(connection, Connection::Closed),
         };
         if is_closed {
-            let why = "the client is closed and acquires nothing: make another one";
+            let why = "the client is closed; create a new client";
             return Err(exception(py, "ClientClosed", why));
         }
         let connected = self.connect(py)?;
         if locked(&self.connection).open(&connected) {
             remember(&self.connection);
         }
-        // If another thread has connected meanwhile, this connection is used for this one request only.
+        // If another thread connected first, this connection serves only the current request.
         Ok(work(&connected))
     }
 
-    /// Whether the client has a timeout for requests that set none.
+    /// Returns whether the client has a default timeout.
     pub(crate) fn has_timeout(&self) -> bool {
         self.options.timeout.is_some()
     }
 
-    /// Marks the client as one that can be replaced when it is closed.
+    /// Marks this as the implicit default client.
     pub(crate) fn make_default(&self) {
         self.is_default.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the client was closed and may be replaced.
+    /// Returns whether this is an implicit default client that was closed and can be replaced.
     pub(crate) fn is_over(&self) -> bool {
         self.was_closed.load(Ordering::Relaxed) && self.is_default.load(Ordering::Relaxed)
     }
@@ -88,20 +90,21 @@ impl Client {
         connected.map_err(|error| not_connected(py, &error))
     }
 
-    /// The limits inside this process, for an embedded client.
+    /// Returns the store of an embedded client.
     fn limits(&self, py: Python<'_>) -> PyResult<Arc<Embedded>> {
         let Some(embedded) = &self.embedded else {
-            let why = "limits of a cluster are objects: create them with kubectl, or with create=";
+            let why = "only an embedded client can define limits; on a cluster, create them with kubectl or with create=";
             return Err(invalid(why));
         };
         embedded.get().cloned().ok_or_else(|| forked(py))
     }
 }
 
-/// The error of embedded limits in a forked child: they only serve the threads of the process that made them.
+/// Returns the error for using embedded limits in a forked child. They serve only the process that
+/// created them.
 fn forked(py: Python<'_>) -> PyErr {
-    let why = "embedded limits belong to the process that made them, and this is a forked child of it: make them here, or \
-               use a cluster";
+    let why = "embedded limits belong to the process that created them and cannot be used in a forked child; \
+               create new limits in the child, or use a cluster";
     exception(py, "ClientClosed", why)
 }
 
@@ -111,7 +114,7 @@ impl Client {
     #[pyo3(signature = (
         *, namespace=None, kubeconfig=None, context=None, holder=None, timeout=None, lease=None, pod=false, _embedded=None
     ))]
-    #[expect(clippy::too_many_arguments, reason = "keywords of Python")]
+    #[expect(clippy::too_many_arguments, reason = "Python keyword arguments")]
     fn new(
         namespace: Option<String>,
         kubeconfig: Option<PathBuf>,
@@ -124,7 +127,7 @@ impl Client {
     ) -> PyResult<Self> {
         let embedded = match _embedded {
             None => None,
-            // Uses the limits of another client.
+            // Share the limits of another client.
             Some(of) if let Ok(of) = of.cast::<Client>() => {
                 Some(Own::new(of.get().limits(of.py())?))
             }
@@ -150,7 +153,7 @@ impl Client {
         })
     }
 
-    /// Asks for slots and locks of this client's cluster, as `sluice.concurrency` does.
+    /// Creates a request for slots and locks on this client. See `sluice.concurrency`.
     #[pyo3(
         signature = (names=None, occupy=1, **options),
         text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, \
@@ -166,7 +169,8 @@ impl Client {
         Request::new(slf.py(), client, names, occupy, options)
     }
 
-    /// Notes how much more of these limits calls have used than was taken for them. Neither connects nor waits.
+    /// Records how many more slots were used than were taken from each rate limit. Never connects
+    /// or blocks.
     fn _spent(&self, py: Python<'_>, spent: Vec<(String, i64)>) -> PyResult<()> {
         for (key, _) in &spent {
             let checked = QualifiedKey::check(key);
@@ -180,7 +184,8 @@ impl Client {
         Ok(())
     }
 
-    /// Creates a limit of an embedded client, or changes it. `most`: it never lets more slots through in any minute.
+    /// Creates or updates a limit of an embedded client. `most` caps the slots admitted in any
+    /// 60-second window.
     fn _set_limit(
         &self,
         py: Python<'_>,
@@ -202,7 +207,7 @@ impl Client {
         }
     }
 
-    /// Creates a lock of an embedded client.
+    /// Creates a lock on an embedded client.
     fn _set_lock(&self, py: Python<'_>, key: &str) -> PyResult<()> {
         let embedded = self.limits(py)?;
         match wait(
@@ -214,7 +219,7 @@ impl Client {
         }
     }
 
-    /// What there is to be seen of limits, or of locks.
+    /// Reads the state of limits, or of locks if `locks` is set.
     fn _look(&self, py: Python<'_>, keys: Vec<String>, locks: bool) -> PyResult<Pending> {
         let client = self.with(py, Clone::clone)?;
         let found = async move {
@@ -230,10 +235,13 @@ impl Client {
         }))
     }
 
-    /// Takes up what `Slots.detach` has left.
+    /// Resumes slots from the string that `Slots.detach` returned.
     fn _resume(&self, py: Python<'_>, text: &str) -> PyResult<Pending> {
-        let claim: ClaimRef = serde_json::from_str(text)
-            .map_err(|error| invalid(format!("this is no text of Slots.detach: {error}")))?;
+        let claim: ClaimRef = serde_json::from_str(text).map_err(|error| {
+            invalid(format!(
+                "invalid claim reference: expected a string returned by Slots.detach(): {error}"
+            ))
+        })?;
         let client = self.with(py, Clone::clone)?;
         let resumed = async move { client.resume(claim).await };
         let site = Site::of_application(py);
@@ -243,7 +251,7 @@ impl Client {
         }))
     }
 
-    /// Name of the worker that this process is.
+    /// Resolves the worker name of this process.
     fn _worker(&self, py: Python<'_>, name: Option<&str>) -> PyResult<String> {
         let found = self.with(py, |client| {
             client.worker(name).map(|worker| worker.name().to_owned())
@@ -251,12 +259,12 @@ impl Client {
         found.map_err(invalid)
     }
 
-    /// A lock manager, whose clones share what they hold.
+    /// Creates a lock manager, whose clones share their held locks.
     fn _lock_manager(&self, py: Python<'_>) -> PyResult<Locks> {
         self.with(py, |client| Locks::new(client.lock_manager()))
     }
 
-    /// Closes it; the names of claims that are left to their leases.
+    /// Closes the client. The result is the names of the claims that are left to expire.
     fn _close(&self, within: &Bound<'_, PyAny>) -> PyResult<Pending> {
         // A deadline that has passed gives a negative timeout. `clamp` preserves NaN, which is rejected.
         let within = time::seconds(within)?.clamp(0.0, f64::INFINITY);
@@ -277,19 +285,19 @@ impl Client {
         }))
     }
 
-    /// What its requests say of their holder, if they say nothing else.
+    /// The default holder description for this client's requests.
     #[getter]
     fn holder(&self) -> Option<&str> {
         self.options.holder.as_deref()
     }
 
-    /// Whether it was made because the program named no client.
+    /// Whether this is the implicit default client.
     #[getter]
     fn _is_default(&self) -> bool {
         self.is_default.load(Ordering::Relaxed)
     }
 
-    /// Whether its limits are inside this process.
+    /// Whether this client uses embedded limits.
     #[getter]
     fn is_embedded(&self) -> bool {
         self.embedded.is_some()

@@ -1,4 +1,4 @@
-//! All connections of clients, for forks and for the end of the process.
+//! Registry of client connections, used after a fork and at process exit.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -11,12 +11,13 @@ use crate::process::Own;
 use crate::wait::{note_end, wait};
 use crate::{locked, logs};
 
-/// Most limits of which it is remembered what was spent before there is a connection.
+/// Maximum number of limits for which `spent()` is recorded before the client has connected.
 const EARLY_MAX: usize = 1_000;
 
-/// The connection of one client.
+/// The connection state of one client.
 pub(crate) enum Connection {
-    /// There is none yet. Has what this process spent of limits, for its first request.
+    /// Not connected yet. Holds the slots that were reported as spent, to be charged to the first
+    /// request.
     None(Own<HashMap<String, i64>>),
     Open(Own<client::Client>),
     Closed,
@@ -29,7 +30,8 @@ impl Default for Connection {
 }
 
 impl Connection {
-    /// Opens the connection, if there is none yet.
+    /// Stores `client` as the connection. Returns `false` if the connection is already open or
+    /// closed.
     pub(crate) fn open(&mut self, client: &client::Client) -> bool {
         let Self::None(early) = self else {
             return false;
@@ -41,7 +43,7 @@ impl Connection {
         true
     }
 
-    /// Notes what was spent of a limit. A closed client owes nothing.
+    /// Records slots that were spent on a limit. Does nothing if the client is closed.
     pub(crate) fn spent(&mut self, limit: String, slots: i64) {
         match self {
             Self::Open(own) => {
@@ -59,7 +61,7 @@ impl Connection {
                     let owed = early.entry(limit).or_default();
                     *owed = owed.saturating_add(slots);
                 } else {
-                    tracing::warn!(target: "sluice::python", "spent() is ignored: more than {EARLY_MAX} limits before the first request");
+                    tracing::warn!(target: "sluice::python", "ignoring spent(): more than {EARLY_MAX} limits were reported before the first request");
                 }
             }
             Self::Closed => {}
@@ -70,19 +72,19 @@ impl Connection {
 /// The connections of all clients.
 static CONNECTIONS: Mutex<Vec<Weak<Mutex<Connection>>>> = Mutex::new(Vec::new());
 
-/// Registers a connection, without keeping it alive.
+/// Registers a connection without keeping it alive.
 pub(crate) fn remember(connection: &Arc<Mutex<Connection>>) {
     locked(&CONNECTIONS).push(Arc::downgrade(connection));
 }
 
-/// Connections that still exist. The others are removed from the list.
+/// Returns the live connections, and prunes the others from the registry.
 fn connections() -> Vec<Arc<Mutex<Connection>>> {
     let mut connections = locked(&CONNECTIONS);
     connections.retain(|connection| connection.strong_count() > 0);
     connections.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// To be called in a forked child, before anything else.
+/// Resets all connections. Must be called first in a forked child.
 #[pyfunction]
 pub(crate) fn _after_fork() {
     for connection in connections() {
@@ -93,15 +95,15 @@ pub(crate) fn _after_fork() {
             client.after_fork();
         }
         if let Connection::Open(own) = std::mem::take(&mut *connection) {
-            // The child does not have the threads of this client, and its locks may stay locked, so it is never
-            // dropped.
+            // Never drop the parent's client: its threads do not exist here, and its mutexes may
+            // stay locked.
             std::mem::forget(own);
         }
     }
     crate::process::note_fork();
 }
 
-/// Closes all clients of clusters, as a process does at its end: what they keep is given back.
+/// Closes all clients at process exit, releasing their held and pooled claims.
 #[pyfunction]
 pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
     note_end();
@@ -118,7 +120,7 @@ pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
     Ok(())
 }
 
-/// Closes a connection for good, and returns its client.
+/// Closes a connection permanently and returns its client.
 pub(crate) fn close(connection: &Mutex<Connection>) -> Option<client::Client> {
     match std::mem::replace(&mut *locked(connection), Connection::Closed) {
         Connection::Open(own) => own.take(),

@@ -20,7 +20,7 @@ use crate::watch::{Watch, current_task};
 pub(crate) struct Entry {
     pub(crate) slots: Py<Slots>,
     pub(crate) watch: Option<Arc<Watch>>,
-    /// The request or lock that was entered. Kept alive, so that no other object gets its address.
+    /// The request or lock that was entered. Kept alive so that its address is not reused.
     pub(crate) owner: Py<PyAny>,
     /// Address of the frame that runs the `with` statement, if there is one.
     pub(crate) frame: Option<usize>,
@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     pub(crate) is_scoped: bool,
 }
 
-/// A way to find entries.
+/// An index key for entries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Frame(usize),
@@ -48,7 +48,8 @@ struct Registry {
     index: BTreeSet<(Key, u64)>,
 }
 
-/// Never locked while Python runs, so that it is free when the process forks. Dropping an entry can run Python.
+/// Never locked while Python code runs, so it is always unlocked at a fork. Dropping an entry can
+/// run Python code.
 static REGISTRY: Mutex<Registry> = Mutex::new(Registry {
     entries: BTreeMap::new(),
     index: BTreeSet::new(),
@@ -138,7 +139,8 @@ pub(crate) fn release_any<T>(
     owner: &Bound<'_, PyAny>,
     release: impl FnOnce(Option<Entry>) -> PyResult<T>,
 ) -> PyResult<T> {
-    // Identifying the caller runs Python code. If a signal handler raises there, its exception waits for the release.
+    // Identifying the caller runs Python code. If a signal handler raises there, the exception is
+    // deferred until after the release.
     let (caller, interrupt) = match caller(owner.py()) {
         Ok(caller) => (caller, None),
         Err(interrupt) => (caller(owner.py())?, Some(interrupt)),

@@ -1,6 +1,8 @@
-//! Errors of the SDK as exceptions of `sluice._errors`. Each is also the built-in exception that people usually catch.
+//! Converts SDK errors to the exceptions in `sluice._errors`, which also subclass the matching
+//! built-in exceptions.
 //!
-//! The classes are defined in Python: with the stable ABI, Rust cannot derive a class from two others.
+//! The classes are defined in Python because the stable ABI does not allow multiple inheritance
+//! from Rust.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -13,7 +15,7 @@ use sluice::ledger::Reason;
 use crate::asked::Named;
 use crate::seen::seen;
 
-/// Makes an exception of `sluice._errors`.
+/// Creates an exception of the named class in `sluice._errors`.
 pub(crate) fn exception(py: Python<'_>, class: &str, message: impl Into<String>) -> PyErr {
     raised(py, class, message.into(), None).unwrap_or_else(|error| error)
 }
@@ -28,17 +30,17 @@ fn raised(
     Ok(PyErr::from_value(class.call((message,), attributes)?))
 }
 
-/// The caller has given something that cannot be used.
+/// Creates a `ValueError` for an invalid argument.
 pub(crate) fn invalid(why: impl ToString) -> PyErr {
     PyValueError::new_err(why.to_string())
 }
 
-/// Why nothing was acquired.
+/// Converts an acquisition error for which no request details are available.
 pub(crate) fn refused(py: Python<'_>, error: TryAcquireError) -> PyErr {
     not_granted(py, error, Named::default(), None)
 }
 
-/// Like [`refused`], with what was asked for, and the reason why it was not granted.
+/// Like [`acquire_error`], but adds the request's details and obstacles as attributes.
 pub(crate) fn not_granted(
     py: Python<'_>,
     error: TryAcquireError,
@@ -57,7 +59,7 @@ pub(crate) fn not_granted(
             AcquireError::IdConflict { .. } => ("IdConflict", "", None),
             AcquireError::Forbidden(_) => ("Forbidden", "", None),
             AcquireError::Closed => ("ClientClosed", "", None),
-            // The binding uses no cancellation token, and never waits on the SDK's thread.
+            // The binding uses no cancellation token and never blocks on the SDK's I/O thread.
             _ => ("Unavailable", "", None),
         },
         _ => ("AcquireError", "", None),
@@ -98,13 +100,15 @@ fn advice(error: &AcquireError) -> &'static str {
     match error {
         AcquireError::Timeout { .. } => "; allow more time with timeout=, or try again later",
         AcquireError::Forbidden(_) if error.is_unauthenticated() => {
-            ", so these credentials are wrong or have expired: log in again"
+            "; the credentials are invalid or have expired: log in again"
         }
-        AcquireError::Forbidden(_) => "; this user needs the role sluice-claimer in that namespace",
-        AcquireError::Closed => "; make another client",
+        AcquireError::Forbidden(_) => "; this user needs the sluice-claimer role in that namespace",
+        AcquireError::Closed => "; create a new client",
         AcquireError::Denied { reason, .. } => match Reason::parse(reason) {
             Reason::NoDecay => "; to hold slots, use concurrency()",
-            Reason::WorkerUnknown => "; use worker(), or name one as in \"gpu:worker-1\"",
+            Reason::WorkerUnknown => {
+                "; use worker(), or include a worker in the key, such as \"gpu:worker-1\""
+            }
             _ => "",
         },
         _ => "",
@@ -119,19 +123,21 @@ fn advice(error: &AcquireError) -> &'static str {
 fn replace_pod_advice(message: String) -> String {
     match message.split_once("; create it") {
         Some((cause, _)) => {
-            format!("{cause}; create it, or go on without it with if_missing=\"ignore\"")
+            format!("{cause}; create it, or run without it by passing if_missing=\"ignore\"")
         }
         None => message,
     }
 }
 
-/// The slots are lost.
+/// Creates a `SlotsLost` exception.
 pub(crate) fn lost(py: Python<'_>, loss: &Loss) -> PyErr {
-    let why = format!("the slots are lost: {loss}; others may have them, so stop what needs them");
+    let why = format!(
+        "the slots were lost: {loss}; another holder may have them, so stop the work that needs them"
+    );
     exception(py, "SlotsLost", why)
 }
 
-/// A release was not acknowledged, or there was nothing to release.
+/// Converts a release error.
 pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
     match error {
         ReleaseError::Lost { loss, .. } => lost(py, loss),
@@ -139,13 +145,13 @@ pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
     }
 }
 
-/// No server can be reached.
+/// Converts a connection error.
 pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
     let hint = "without a cluster, use `with sluice.embedded({...}):`";
     exception(py, "Unavailable", format!("{error}; {hint}"))
 }
 
-/// A lock manager has failed.
+/// Converts a lock manager error.
 pub(crate) fn of_lock(py: Python<'_>, error: LockError) -> PyErr {
     match error {
         LockError::Acquire { key, error } => {

@@ -1,12 +1,14 @@
-//! Pairs each `__enter__` with its `__exit__`, although many threads, tasks and generators enter the same object.
+//! Pairs each `__enter__` with its `__exit__`, even when many threads, tasks and generators enter
+//! the same object.
 //!
-//! `with` and `ExitStack` both look up `__exit__` just before they call `__enter__`, and retain the result until the
-//! block ends. So `__exit__` is a descriptor that returns a new [`Exit`] with a new ID for each lookup, and `__enter__`
-//! registers its slots under that ID. The block then releases its own slots from any thread or task. If the [`Exit`] of
-//! a `with` statement is destroyed without being called, the block can never resume.
+//! `with` and `ExitStack` both look up `__exit__` just before they call `__enter__`, and retain the
+//! result until the block ends. So `__exit__` is a descriptor that returns a new [`Exit`] with a
+//! new ID for each lookup, and `__enter__` registers its slots under that ID. The block then
+//! releases its own slots from any thread or task. If the [`Exit`] of a `with` statement is
+//! destroyed without being called, the block can never resume.
 //!
-//! All of this is native code, so a signal handler cannot raise between the end of a block and the release. Tested by
-//! `tests/test_blocks.py` and `tests/test_model.py`.
+//! All of this is native code, so a signal handler cannot raise between the end of a block and the
+//! release. Tested by `tests/test_blocks.py` and `tests/test_model.py`.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,12 +32,13 @@ struct Lookup {
     by: LookupBy,
 }
 
-/// What must also match in `__enter__`, so that an unrelated lookup, as in `stack.push(request)`, is not paired.
+/// The context that `__enter__` must match, so that an unrelated lookup, as in
+/// `stack.push(request)`, is not paired.
 #[derive(Clone, Copy, PartialEq)]
 enum LookupBy {
-    /// A `with` statement looks at the instance, on the line that enters.
+    /// A `with` statement looks up `__exit__` on the instance, on the line that enters.
     Statement { owner: usize, line: Option<i32> },
-    /// An exit stack looks at the class, in the function that enters.
+    /// An exit stack looks up `__exit__` on the class, in the function that enters.
     Stack { code: Option<usize> },
 }
 

@@ -1,7 +1,9 @@
-//! Blocks one greenlet of gevent until a future of the SDK is ready, while the others of its thread run.
+//! gevent support: blocks one greenlet on an SDK future while the other greenlets of its thread
+//! keep running.
 //!
-//! gevent copies the stack of a greenlet away while another one runs. So a future must not be on the stack here: the
-//! SDK's threads may have pointers into it. [`wait`] only takes futures that can be moved, which have none.
+//! gevent moves a greenlet's stack to the heap while another greenlet runs, so a future that the
+//! SDK's threads point into must not live on the stack. [`wait`] therefore accepts only `Unpin`
+//! futures.
 //!
 //! Tested by `tests/test_gevent.py`.
 
@@ -17,11 +19,11 @@ use crate::errors::exception;
 use crate::pending::LoopWaker;
 use crate::process::Own;
 
-/// Where the greenlets of this thread wait: `sluice._gevent.Hall`. `None` if the program does not use gevent.
+/// Returns this thread's `sluice._gevent.GeventWaker`, or `None` if gevent is not in use.
 pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
     let modules = MODULES.import(py, "sys", "modules")?;
-    // Never imported here, because most programs do without it.
+    // Check without importing gevent, because most applications do not use it.
     if !modules.contains(intern!(py, "gevent.monkey"))? {
         return Ok(None);
     }
@@ -29,8 +31,8 @@ pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     Ok((!hall.is_none()).then_some(hall))
 }
 
-/// Blocks this greenlet until the future is ready. An exception that is raised in the greenlet, as by `gevent.Timeout`,
-/// drops the future, which gives the request up.
+/// Blocks this greenlet until the future is ready. An exception raised in the greenlet, such as
+/// `gevent.Timeout`, drops the future and so cancels the request.
 pub(crate) fn wait<F>(hall: &Bound<'_, PyAny>, future: F) -> PyResult<F::Output>
 where
     F: Future + Send + Unpin,
@@ -40,11 +42,11 @@ where
     let loop_waker = hall
         .getattr(intern!(py, "loop_waker"))?
         .cast_into::<LoopWaker>()?;
-    // A forked child has copies of all greenlets.
+    // A forked child inherits copies of all greenlets.
     let mut future = Own::new(future);
     loop {
         let Some(future) = future.get_mut() else {
-            let why = "this greenlet is a copy of one that waits in the parent of this process";
+            let why = "this greenlet was waiting in the parent process and cannot continue in a forked child";
             return Err(exception(py, "ClientClosed", why));
         };
         let turn = hall.call_method0(intern!(py, "turn"))?;

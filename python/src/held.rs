@@ -1,4 +1,4 @@
-//! The SDK's guard behind a `Slots` object, and the warning when its slots are released without the application's request.
+//! The SDK guard behind a `Slots` object, and the warning for slots that are released implicitly.
 //!
 //! Tested by `tests/test_collection.py`.
 
@@ -16,7 +16,8 @@ use crate::wait::has_ended;
 pub(crate) struct Held {
     /// `None` after the release.
     guard: Mutex<Option<Own<client::Slots>>>,
-    /// The line that acquired. Set when the slots are handed to the application; `None` inside if it is unknown.
+    /// The call site that acquired the slots, or `None` if it is unknown. Set when they are handed
+    /// to the application.
     site: OnceLock<Option<Site>>,
 }
 
@@ -37,7 +38,8 @@ impl Held {
         }
     }
 
-    /// Records that the application has the slots, and which line acquired them. The first call counts.
+    /// Records that the application has the slots, and where it acquired them. Only the first call
+    /// has an effect.
     pub(crate) fn set_site(&self, site: Option<Site>) {
         let _ = self.site.set(site);
     }
@@ -52,7 +54,7 @@ impl Held {
         locked(&self.guard).take().and_then(Own::take)
     }
 
-    /// Puts back a guard that was removed.
+    /// Restores a guard that was removed.
     pub(crate) fn restore(&self, slots: client::Slots) {
         *locked(&self.guard) = Some(Own::new(slots));
     }

@@ -1,32 +1,35 @@
-//! The Python package `sluice`: a thin binding over the SDK. `sluice/` has the part that is written in Python, and
-//! [docs/python.md](../../docs/python.md) says how it is used.
+//! The native part of the Python package `sluice`: a thin binding over the SDK. `sluice/` contains
+//! the Python part, and [docs/python.md](../../docs/python.md) is the user guide.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `client`, `options` | [`client::Client`]: connects on first use |
-//! | `current` | the client of the module's functions |
-//! | `connection` | all connections, for forks and for the end of the process |
-//! | `asked`, `spec`, `time` | parses a request's options, limit specs and durations |
-//! | `request` | a request: used in `with`, `async with`, as a decorator, or with `acquire()` |
+//! | `client`, `options` | [`client::Client`], which connects lazily |
+//! | `default_client` | the client of the module-level functions |
+//! | `connection` | registry of connections, for forks and process exit |
+//! | `request_args`, `spec`, `time` | parsing of request options, limit specs and durations |
+//! | `request` | a request, used in `with` or `async with`, as a decorator, or with `acquire()` |
 //! | `lock` | the native part of `sluice.Lock` |
 //! | `exit` | pairs each `__enter__` with its `__exit__` |
-//! | `entered` | registry of open blocks and acquired locks |
+//! | `with_blocks` | registry of open blocks and acquired locks |
 //! | `guard` | a signal-safe `__exit__` for context managers written in Python |
-//! | `acquired` | what a thread holds without a block |
-//! | `slots`, `held` | slots that are held; their release on garbage collection |
-//! | `site` | the application's line, for warnings |
-//! | `wait` | blocks a thread; Ctrl-C ends the wait |
-//! | `green` | blocks a greenlet of gevent |
-//! | `pending` | lets an event loop wait |
-//! | `ready` | awaitables whose result exists already |
-//! | `watch` | a block of `async with` ends when its slots are lost |
-//! | `locks` | locks by key and holder |
-//! | `process` | what belongs to one process, and is never touched in a forked child |
-//! | `errors`, `seen` | the SDK's errors as exceptions; limits as they show them |
-//! | `logs` | the SDK's log records, for `logging` |
+//! | `thread_holds` | slots that a thread holds outside a block |
+//! | `slots`, `held` | held slots, and their release on garbage collection |
+//! | `site` | the application's call site, for warnings |
+//! | `wait` | blocks a thread, interruptibly by Ctrl-C |
+//! | `gevent` | blocks a greenlet |
+//! | `pending` | asyncio integration |
+//! | `ready` | awaitables that are already resolved |
+//! | `cancel_on_loss` | cancels an `async with` block when its slots are lost |
+//! | `locks` | the lock manager |
+//! | `fork_local` | values that a forked child never touches |
+//! | `errors`, `limit_status` | conversion of SDK errors and limit snapshots |
+//! | `logs` | forwards SDK log records to `logging` |
 //!
-//! Three rules prevent deadlocks. The SDK's threads never touch Python. No lock of this crate is held while Python runs
-//! or a thread waits. A forked child never drops what it has copied from its parent, but forgets it.
+//! Three rules prevent deadlocks:
+//!
+//! - The SDK's threads never call into Python.
+//! - No lock of this crate is held while Python code runs or a thread waits.
+//! - A forked child leaks the values that it inherited instead of dropping them.
 
 mod acquired;
 mod asked;
@@ -60,7 +63,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-/// Locks the mutex, even if a thread panicked while it held the lock.
+/// Locks the mutex, ignoring poisoning.
 fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -74,7 +77,7 @@ fn push_pruning<T>(list: &mut Vec<T>, item: T, is_live: impl FnMut(&T) -> bool) 
     list.push(item);
 }
 
-/// Passes a value to a builder, if there is one.
+/// Applies a builder method if the value is set.
 fn with<B, T>(builder: B, given: Option<T>, say: impl FnOnce(B, T) -> B) -> B {
     match given {
         Some(given) => say(builder, given),
@@ -82,24 +85,25 @@ fn with<B, T>(builder: B, given: Option<T>, say: impl FnOnce(B, T) -> B) -> B {
     }
 }
 
-/// Asks for slots and locks: all of it, or nothing. Nothing is sent before it is entered.
+/// Creates an all-or-nothing request for slots and locks. Nothing is sent until it is entered.
 ///
-/// Use it in `with` or `async with`, as a decorator, or call `acquire()`. Make it once, and enter it as often as needed.
+/// Use it in `with` or `async with`, as a decorator, or call `acquire()`. A request can be entered
+/// any number of times.
 ///
 /// names: `"gpu"`, `["gpu", "db"]` or `{"gpu": 2}`
-/// occupy: how many slots of each name
-/// lock, shared: locks that are taken together with the slots, exclusively or with others
-/// timeout: longest wait, in seconds or as a timedelta; then `AcquireTimeout`. `math.inf` waits indefinitely
-/// wait: with False it tries once; then `NotFree`
-/// max_retries: tries so many times again with pauses, in place of queueing
-/// if_missing: for a limit that does not exist: "deny" is an error, "wait" for it, "ignore" it
-/// create: creates missing limits: a number, a rate such as "5/s", or the `spec` of a ConcurrencyLimit
-/// lease: seconds until the slots of a killed process are free
-/// max_hold: the slots are lost after so many seconds
-/// id: the same id acquires once, also after a restart
-/// holder, priority: who asks, for people; the place in the queue
-/// only_latest: a name; of the requests with this name, only the newest waits
-/// own_claim: shares its claim with no other acquisition, so that `Slots.detach()` works
+/// occupy: number of slots of each limit
+/// lock, shared: locks to acquire together with the slots, exclusively or shared
+/// timeout: seconds or a timedelta to wait before `AcquireTimeout`; `math.inf` waits indefinitely
+/// wait: if False, try once and raise `NotFree` on failure
+/// max_retries: retry this many times with backoff instead of queueing
+/// if_missing: if a limit does not exist, raise an error ("deny"), "wait" for it or "ignore" it
+/// create: spec for missing limits: a number, a rate such as "5/s", or a ConcurrencyLimit `spec`
+/// lease: seconds until the slots of a killed process are freed
+/// max_hold: seconds after which the slots are revoked
+/// id: idempotency key; the same id acquires only once, even across restarts
+/// holder, priority: human-readable description of the holder; priority in the queue
+/// only_latest: a name; among requests with this name, only the newest keeps waiting
+/// own_claim: use a dedicated claim, so that `Slots.detach()` works
 #[pyfunction]
 #[pyo3(
     signature = (names=None, occupy=1, **options),
@@ -115,13 +119,13 @@ fn concurrency(
     request::Request::new(py, None, names, occupy, options)
 }
 
-/// The key that is most like a name, as in `db-writes` for `DB_writes`.
+/// Returns the valid key that is closest to `name`, such as `db-writes` for `DB_writes`.
 #[pyfunction]
 fn _key_like(name: &str) -> Option<String> {
     sluice::api::key::Key::like(name).map(|key| key.to_string())
 }
 
-/// The part of `sluice` that is written in Rust.
+/// The native extension module of `sluice`.
 #[pymodule]
 fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;

@@ -1,6 +1,7 @@
 //! The native base class of `sluice.Lock`: the methods that a signal handler must not interrupt.
 //!
-//! `with` and `acquire()` share one record in `entered`, as with `threading.Lock`. Tested by `tests/test_locks.py`.
+//! As with `threading.Lock`, `with` and `acquire()` are interchangeable: they share one registry in
+//! `with_blocks`. Tested by `tests/test_locks.py`.
 
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -20,7 +21,7 @@ fn request<'py>(lock: &Bound<'py, LockBase>) -> PyResult<Bound<'py, Request>> {
     Ok(lock.getattr(intern!(lock.py(), "_request"))?.cast_into()?)
 }
 
-/// Starts a release, which also completes if the result is dropped.
+/// Starts a release, which completes even if the result is dropped.
 fn releasing(lock: &Bound<'_, LockBase>) -> PyResult<Pending> {
     entered::release_any(lock, |entry: Option<Entry>| {
         let entry = entry.ok_or_else(|| not_acquired(lock))?;

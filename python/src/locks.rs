@@ -1,4 +1,4 @@
-//! Locks by key and holder, for code that is written for Prefect's lock managers.
+//! The lock manager: locks by key and holder, for code written for Prefect's lock managers.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::pending::{Pending, pending};
 use crate::process::Own;
 use crate::time::limit;
 
-/// A lock manager of the SDK.
+/// Wraps the SDK's lock manager.
 #[pyclass(frozen, module = "sluice._sluice", name = "LockManager")]
 pub(crate) struct Locks(Own<client::Locks>);
 
@@ -21,8 +21,8 @@ fn time(name: &str, value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Duratio
 }
 
 impl Locks {
-    /// Locks that do not exist are created, as users of such managers expect, and deleted when they were not used for
-    /// an hour.
+    /// Wraps `locks`. As users of lock managers expect, missing locks are created on demand; they
+    /// are deleted after an hour without use.
     pub(crate) fn new(locks: client::Locks) -> Self {
         Self(Own::new(locks.create_missing(LockSpec::default())))
     }
@@ -38,7 +38,8 @@ impl Locks {
         F: Future<Output = Result<T, LockError>> + Send + 'static,
     {
         let Some(locks) = self.0.get() else {
-            let why = "these locks belong to the parent of this process: ask the client for its locks again";
+            let why =
+                "this lock manager belongs to the parent process; get a new one from the client";
             return Err(exception(py, "ClientClosed", why));
         };
         Ok(pending(ask(locks.clone()), |py, done| match done {
@@ -69,7 +70,7 @@ impl Locks {
         self.ask(py, acquire, truth)
     }
 
-    /// Whether that holder had it until now. Another holder's lock is an error.
+    /// Releases the lock and returns whether `holder` held it. Fails if another holder has it.
     fn release(&self, py: Python<'_>, key: String, holder: String) -> PyResult<Pending> {
         let release = |locks: client::Locks| async move {
             match locks.release(&key, &holder).await {

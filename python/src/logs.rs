@@ -1,8 +1,8 @@
-//! Passes log records of the SDK to Python's `logging`, under the logger `sluice`.
+//! Forwards the SDK's log records to Python's `logging`, under the logger `sluice`.
 //!
-//! The SDK logs from threads that never touch Python. So a record waits in a queue until a thread that calls the SDK
-//! hands it over. If no thread does, a thread for log records hands it over. That thread starts with a record, and ends
-//! after a while without records. Tested by `tests/test_logs.py`.
+//! The SDK logs from threads that never call into Python, so records are queued. Any Python thread
+//! that calls the SDK drains the queue. A background thread drains it otherwise; it starts on
+//! demand and exits when idle. Tested by `tests/test_logs.py`.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
@@ -24,22 +24,23 @@ use crate::locked;
 use crate::process::generation;
 use crate::wait::has_ended;
 
-/// Most records in the queue. If there are more, the oldest is dropped.
+/// Queue capacity. On overflow the oldest record is dropped.
 const RECORDS_MAX: usize = 1_000;
-/// The thread for log records ends after this time without a record.
+/// The background thread exits after being idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(1);
-/// Longest that the end of a process, or of a client, waits for that thread.
+/// How long process exit or closing a client waits for the background thread.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
-/// How many generations of forked children can log. Each has a queue of its own, because the lock of its parent's queue
-/// may be held by a thread that does not exist in the child.
+/// Maximum fork depth at which logging works. Each generation has a separate queue, because the
+/// parent's queue may be locked by a thread that does not exist in the child.
 const GENERATIONS_MAX: usize = 8;
-/// A level that no record has. `logging` caches whether it is enabled, and clears that cache when any level is set.
+/// An unused level that detects configuration changes: `logging` caches whether it is enabled, and
+/// clears that cache whenever any level is set.
 const ASKED: u32 = 7;
 
-/// The lowest level that `logging` wants, as its number.
+/// The lowest enabled `logging` level.
 static LEVEL: AtomicU32 = AtomicU32::new(u32::MAX);
 static QUEUES: [Queue; GENERATIONS_MAX] = [const { Queue::new() }; GENERATIONS_MAX];
-/// Whether records may be in the queue.
+/// Whether the queue may be non-empty.
 static WAITS: AtomicBool = AtomicBool::new(false);
 
 struct Record {
@@ -55,9 +56,9 @@ struct Queue {
 
 struct State {
     records: VecDeque<Record>,
-    /// Whether the thread for log records is running.
+    /// Whether the background thread is running.
     runs: bool,
-    /// Whether that thread has to end.
+    /// Whether the background thread must stop.
     ends: bool,
 }
 
@@ -87,7 +88,7 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// The body of the thread: hands over records that no other thread has handed over.
+    /// The background thread: drains the records that no other thread has drained.
     fn run(&self) {
         let mut state = locked(&self.state);
         loop {
@@ -108,7 +109,7 @@ impl Queue {
         }
     }
 
-    /// Ends the thread, and waits for it.
+    /// Stops the background thread and waits for it.
     fn end(&self) {
         let mut state = locked(&self.state);
         state.ends = true;
@@ -119,12 +120,12 @@ impl Queue {
     }
 }
 
-/// The queue of this process.
+/// Returns the queue of this process.
 fn queue() -> Option<&'static Queue> {
     QUEUES.get(usize::try_from(generation()).ok()?)
 }
 
-/// Hands the records in the queue over to `logging`, on this thread.
+/// Drains the queue into `logging` on the current thread.
 fn hand_over(py: Python<'_>) {
     WAITS.store(false, Ordering::Release);
     let Some(queue) = queue() else { return };
@@ -148,14 +149,14 @@ fn tell(py: Python<'_>, record: Record) -> PyResult<()> {
     tell.call1((record.level, record.text, fields)).map(drop)
 }
 
-/// Hands the records in the queue over to `logging`, if there are any.
+/// Drains the queue into `logging` if it may be non-empty.
 pub(crate) fn flush(py: Python<'_>) {
     if WAITS.load(Ordering::Acquire) {
         hand_over(py);
     }
 }
 
-/// Hands the records in the queue over to `logging`, and ends the thread.
+/// Drains the queue and stops the background thread.
 pub(crate) fn end(py: Python<'_>) {
     flush(py);
     py.detach(|| {
@@ -165,12 +166,12 @@ pub(crate) fn end(py: Python<'_>) {
     });
 }
 
-/// Finds out which level `logging` wants. This costs next to nothing until a level is set anywhere.
+/// Synchronizes the log level with `logging`. Almost free unless some level has changed.
 pub(crate) fn look(py: Python<'_>) -> PyResult<()> {
     static LOGGER: PyOnceLock<(Py<PyAny>, Option<Py<PyDict>>)> = PyOnceLock::new();
     let (logger, cache) = LOGGER.get_or_try_init(py, || -> PyResult<_> {
         let logger = py.import("sluice._log")?.getattr("LOGGER")?;
-        // If a later Python has no such dictionary, the logger is asked each time.
+        // If a future Python removes this private cache, query the logger every time.
         let cache = logger.getattr("_cache").ok();
         let cache = cache.and_then(|cache| cache.cast_into::<PyDict>().ok());
         Ok((logger.unbind(), cache.map(Bound::unbind)))
@@ -192,14 +193,14 @@ pub(crate) fn look(py: Python<'_>) -> PyResult<()> {
         }
     }
     if LEVEL.swap(level, Ordering::Relaxed) != level {
-        // This fails from the second call on, which is harmless, because the subscriber is set already.
+        // Every call after the first fails harmlessly, because the subscriber is already set.
         let _ = tracing::subscriber::set_global_default(ToPython);
         tracing::callsite::rebuild_interest_cache();
     }
     Ok(())
 }
 
-/// The number that `logging` has for a level.
+/// Returns the numeric `logging` level.
 fn number(level: &Level) -> u32 {
     match *level {
         Level::ERROR => 40,
@@ -210,7 +211,7 @@ fn number(level: &Level) -> u32 {
     }
 }
 
-/// Puts records of the SDK into the queue. It has no spans.
+/// A subscriber that queues the SDK's events and ignores spans.
 struct ToPython;
 
 impl Subscriber for ToPython {

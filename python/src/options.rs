@@ -1,4 +1,4 @@
-//! The options of a client: where the cluster is, and defaults for its requests.
+//! Client options: the cluster to connect to, and request defaults.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::errors::{exception, not_connected};
 use crate::wait::wait;
 use crate::with;
 
-/// Options of a client.
+/// The keyword arguments of `Client`.
 pub(crate) struct Options {
     pub(crate) namespace: Option<String>,
     pub(crate) kubeconfig: Option<PathBuf>,
@@ -22,7 +22,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// A builder with these options, which does not know yet what to connect to.
+    /// Returns a builder with these options but no connection target.
     pub(crate) fn builder(&self, py: Python<'_>) -> PyResult<ClientBuilder> {
         let mut builder = client::Client::builder();
         builder = with(builder, self.namespace.as_deref(), ClientBuilder::namespace);
@@ -37,7 +37,7 @@ impl Options {
         Ok(builder)
     }
 
-    /// The same, for the cluster that the options name, or for the default one.
+    /// Like [`Self::builder`], but for the configured cluster or the default one.
     pub(crate) fn of_cluster(&self, py: Python<'_>) -> PyResult<ClientBuilder> {
         let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
         let config = wait(py, Box::pin(client::configuration_of(file, context)))?;

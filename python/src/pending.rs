@@ -1,11 +1,13 @@
-//! Lets an event loop wait for the SDK. The loop itself polls the SDK's future. The SDK's waker writes one byte to a
-//! socket that the loop reads, so no thread but the caller's ever touches Python.
+//! Drives SDK futures from an asyncio event loop, using the self-pipe trick.
 //!
-//! | who | owns |
+//! The loop polls the future itself. The waker writes one byte to a socket that the loop reads, so
+//! only the caller's thread ever calls into Python.
+//!
+//! | owner | owns |
 //! |---|---|
-//! | the event loop | its [`LoopWaker`], by `add_reader` |
-//! | the waker | futures of asyncio, and so the tasks that wait for them |
-//! | the coroutine | [`Pending`], with the SDK's future: whatever ends the coroutine gives up |
+//! | the event loop | its [`LoopWaker`], through `add_reader` |
+//! | the waker | the asyncio futures, and so the tasks that await them |
+//! | the coroutine | the [`Pending`] with the SDK future, so ending the coroutine cancels the operation |
 //!
 //! Tested by `tests/test_asyncio.py`.
 
@@ -28,12 +30,12 @@ use crate::wait::wait;
 use crate::watch::Watch;
 use crate::{locked, push_pruning};
 
-/// Turns the result of a future into an object of Python.
+/// Converts the output of a future to a Python object.
 pub(crate) type Answer = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
-/// A future of the SDK. Its output makes the object of Python.
+/// A type-erased SDK future, whose output builds the Python result.
 pub(crate) type Work = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
-/// Something that was asked for, to be waited for by a thread or an event loop.
+/// An operation in progress, which a thread or an event loop can wait for.
 #[pyclass(frozen, generic, module = "sluice._sluice")]
 pub(crate) struct Pending(Arc<Mutex<Own<Stage>>>);
 
@@ -43,7 +45,7 @@ enum Stage {
     Over,
 }
 
-/// Makes a [`Pending`] that calls `answer` once `future` is ready.
+/// Creates a [`Pending`] that converts the output of `future` with `convert`.
 pub(crate) fn pending<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
     answer: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
@@ -55,14 +57,14 @@ pub(crate) fn pending<T: Send + 'static>(
     Pending(Arc::new(Mutex::new(Own::new(Stage::Waits(work, None)))))
 }
 
-/// Returns a coroutine that waits for it.
+/// Returns a coroutine that awaits `pending`.
 pub(crate) fn settled(py: Python<'_>, pending: Pending) -> PyResult<Bound<'_, PyAny>> {
     static SETTLED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let settled = SETTLED.import(py, "sluice._aio", "settled")?;
     settled.call1((pending,))
 }
 
-/// Polls the future with the waker that was stored for it. Returns whether it has ended.
+/// Polls the future with its stored waker. Returns whether it has finished.
 fn poll_stage(stage: &Mutex<Own<Stage>>) -> bool {
     let mut own = locked(stage);
     let Some(stage) = own.get_mut() else {
@@ -88,7 +90,7 @@ impl Pending {
 
 #[pymethods]
 impl Pending {
-    /// Blocks this thread until it is there.
+    /// Blocks this thread until the result is ready.
     pub(crate) fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         match self.replace(Stage::Over) {
             Some(Stage::Waits(work, _)) => wait(py, work)?(py),
@@ -97,7 +99,8 @@ impl Pending {
         }
     }
 
-    /// Lets an event loop wait for it: a future of that loop, or `None` where there is nothing to wait for.
+    /// Registers with an event loop. Returns a future to await, or `None` if the operation has
+    /// already finished.
     fn start<'py>(
         &self,
         event_loop: &Bound<'py, PyAny>,
@@ -117,7 +120,7 @@ impl Pending {
         Ok(Some(future))
     }
 
-    /// What it came to.
+    /// Takes the result.
     fn take(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         match self.replace(Stage::Over) {
             Some(Stage::Done(answer)) => answer(py),
@@ -125,11 +128,11 @@ impl Pending {
         }
     }
 
-    /// Gives up what waits, and gives back what came and was not taken.
+    /// Cancels the operation, or releases its result if that was never taken.
     fn close(&self) {
         let ended = self.replace(Stage::Over);
         if let Some(Stage::Waits(_, Some(waker))) = &ended {
-            // The loop's waker forgets the future of a task that was cancelled.
+            // Wake the loop so that it drops the future of the cancelled task.
             waker.wake_by_ref();
         }
     }
@@ -151,21 +154,21 @@ impl Wake for PipeWaker {
         let mut woken = locked(&self.pipe.woken);
         woken.push(self.id);
         if woken.len() == 1 {
-            // One byte is enough for all wakes that come before the loop reads.
+            // One byte covers all wakeups until the loop next reads.
             let _ = (&self.pipe.writes).write(&[1]);
         }
     }
 }
 
-/// What has to be polled after a wake.
+/// The object to poll after a wakeup.
 enum Waiting {
-    /// A future of asyncio that has to be completed.
+    /// An asyncio future to complete.
     Future(Py<PyAny>, Weak<Mutex<Own<Stage>>>),
-    /// A block of `async with`, whose task is cancelled when its slots are lost.
+    /// An `async with` block, whose task is cancelled when its slots are lost.
     Block(Weak<Watch>),
 }
 
-/// Tells one event loop that futures of the SDK are to be polled.
+/// Wakes one event loop to poll SDK futures.
 #[pyclass(frozen, weakref, module = "sluice._sluice")]
 pub(crate) struct LoopWaker {
     pipe: Arc<SelfPipe>,
@@ -183,7 +186,8 @@ impl LoopWaker {
         (id, Waker::from(Arc::new(PipeWaker { pipe, id })))
     }
 
-    /// Makes a waker that completes this future of the loop, which has to be forgotten afterwards.
+    /// Creates a waker that completes `future`. The caller must pass the returned ID to
+    /// [`Self::forget`] afterwards.
     pub(crate) fn wakes(&self, future: &Bound<'_, PyAny>) -> (u64, Waker) {
         let (id, waker) = self.waker();
         let waiting = Waiting::Future(future.clone().unbind(), Weak::new());
@@ -191,18 +195,19 @@ impl LoopWaker {
         (id, waker)
     }
 
-    /// Forgets a future that [`LoopWaker::wakes`] was given.
+    /// Unregisters a future that was passed to [`LoopWaker::waker_for`].
     pub(crate) fn forget(&self, id: u64) {
         let waiting = locked(&self.waiting).remove(&id);
         drop(waiting);
     }
 
-    /// Watches whether the slots of a block are lost.
+    /// Starts watching a block for the loss of its slots.
     pub(crate) fn watch(&self, py: Python<'_>, watch: &Arc<Watch>) -> PyResult<()> {
         let (id, waker) = self.waker();
         if !watch.begin(py, waker)? {
             let mut waiting = locked(&self.waiting);
-            // A block that ends normally sends no wake, so its item is removed when the map is full.
+            // A block that exits normally causes no wakeup, so prune dead entries when the map is
+            // full.
             if waiting.len() == waiting.capacity() {
                 waiting.retain(|_, it| !matches!(it, Waiting::Block(it) if it.strong_count() == 0));
                 let live = waiting.len();
@@ -237,18 +242,18 @@ impl LoopWaker {
         })
     }
 
-    /// For the loop's `add_reader`.
+    /// Returns the file descriptor for the loop's `add_reader`.
     fn fileno(&self) -> i32 {
         self.reads.as_raw_fd()
     }
 
-    /// The loop has something to read.
+    /// The reader callback: polls everything that was woken.
     fn __call__(&self, py: Python<'_>) -> PyResult<()> {
-        // Reads the byte before it takes the list, so that no wake is missed.
+        // Drain the socket before taking the list, so that no wakeup is missed.
         let _ = (&self.reads).read(&mut [0; 64]);
         let woken = std::mem::take(&mut *locked(&self.pipe.woken));
         for id in woken {
-            // Removed from the map while Python runs, because Python may call this function again.
+            // Remove the entry while Python code runs, because it may re-enter this function.
             let Some(waiting) = locked(&self.waiting).remove(&id) else {
                 continue;
             };
@@ -283,7 +288,8 @@ impl LoopWaker {
         Ok(())
     }
 
-    /// The loop is closed or unreachable. Its tasks may still be referenced, but can never resume.
+    /// Cancels everything once the loop is closed or unreachable. Its tasks may still be
+    /// referenced, but can never resume.
     fn __clear__(&self) {
         let waiting = std::mem::take(&mut *locked(&self.waiting));
         let (mut stages, mut watches) = (std::mem::take(&mut *locked(&self.ready)), Vec::new());
@@ -302,8 +308,8 @@ impl LoopWaker {
     }
 }
 
-/// Wakes the task that waits for this future. The future itself gives `None`: a future would keep its result, so the
-/// task takes the result from [`Pending`].
+/// Wakes the task that awaits this future. The future resolves to `None` because it would keep a
+/// result alive; the task takes the result from [`Pending`] instead.
 fn settle(future: &Bound<'_, PyAny>) -> PyResult<()> {
     let py = future.py();
     if !future.call_method0(intern!(py, "done"))?.is_truthy()? {

@@ -1,5 +1,7 @@
-//! Values that belong to the process that made them. A forked child has copies of them, but none of the threads. So the
-//! child never touches a copy and does not even drop it, because a thread of the parent may have held one of its locks.
+//! Fork-local values, which belong to the process that created them.
+//!
+//! A forked child inherits the values but none of the threads. It never uses or drops an inherited
+//! value, because a thread of the parent may have held one of its locks.
 //!
 //! Tested by `tests/test_forks.py`.
 
@@ -7,17 +9,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 static FORKS: AtomicU32 = AtomicU32::new(0);
 
-/// How many forks are between the first process and this one.
+/// Returns the number of forks between the original process and this one.
 pub(crate) fn generation() -> u32 {
     FORKS.load(Ordering::Relaxed)
 }
 
-/// Notes that this process was forked a moment ago.
+/// Starts a new generation. Called in the child right after a fork.
 pub(crate) fn note_fork() {
     FORKS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// A value that belongs to one process.
+/// A value that is accessible only in the process that created it.
 pub(crate) struct Own<T> {
     value: Option<T>,
     born: u32,
@@ -31,23 +33,23 @@ impl<T> Own<T> {
         }
     }
 
-    /// Whether a parent of this process made the value.
+    /// Returns whether the value was inherited from an ancestor process.
     pub(crate) fn is_copy(&self) -> bool {
         self.born != generation()
     }
 
-    /// The value; `None` in a forked child, which only has a copy.
+    /// Returns the value, or `None` in a forked child.
     pub(crate) fn get(&self) -> Option<&T> {
         self.value.as_ref().filter(|_| !self.is_copy())
     }
 
-    /// Like [`Own::get`], to change the value.
+    /// Like [`ForkLocal::get`], but mutable.
     pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
         let is_copy = self.is_copy();
         self.value.as_mut().filter(|_| !is_copy)
     }
 
-    /// Takes the value out. A copy is forgotten without dropping it.
+    /// Takes the value. An inherited value is leaked instead.
     pub(crate) fn take(mut self) -> Option<T> {
         if self.is_copy() {
             None

@@ -1,9 +1,9 @@
-//! Awaitables whose result exists already, so that the event loop is not needed.
+//! Awaitables that are already resolved, and so never yield to the event loop.
 
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
-/// An awaitable and its own iterator, which ends at once.
+/// An awaitable that is its own iterator and finishes immediately.
 #[pyclass(frozen, module = "sluice._sluice")]
 pub(crate) struct Done;
 
@@ -22,15 +22,15 @@ impl Done {
     }
 }
 
-/// Returns an awaitable that gives `None`.
+/// Returns an awaitable that resolves to `None`.
 pub(crate) fn done(py: Python<'_>) -> PyResult<Py<Done>> {
     static DONE: PyOnceLock<Py<Done>> = PyOnceLock::new();
     let done = DONE.get_or_try_init(py, || Py::new(py, Done))?;
     Ok(done.clone_ref(py))
 }
 
-/// Returns an awaitable that gives this value. It is a coroutine, which returns a value much faster than an iterator
-/// can raise `StopIteration`.
+/// Returns an awaitable that resolves to `value`. It is a coroutine, because returning from one is
+/// much faster than raising `StopIteration` from an iterator.
 pub(crate) fn given<'py, T>(py: Python<'py>, value: T) -> PyResult<Bound<'py, PyAny>>
 where
     (T,): pyo3::call::PyCallArgs<'py>,

@@ -1,4 +1,5 @@
-//! A request: made once, for example at import, and entered as often as needed. It sends nothing before it is entered.
+//! The `Request` class: created once, for example at import, and entered any number of times.
+//! Nothing is sent until it is entered.
 
 use std::pin::Pin;
 use std::task::Poll;
@@ -21,25 +22,26 @@ use crate::site::Site;
 use crate::slots::Slots;
 use crate::wait::{poll_once, wait};
 
-/// A request for slots and locks: all of it, or nothing.
+/// An all-or-nothing request for slots and locks.
 #[pyclass(frozen, module = "sluice")]
 pub(crate) struct Request {
-    /// The client that the program named. If there is none, the client of the module is looked up when the request is
+    /// The explicit client. If `None`, the default client is resolved each time the request is
     /// entered.
     client: Option<Py<Client>>,
     asked: Asked,
-    /// The options as they were given, to pickle the request.
+    /// The original keyword arguments, for pickling.
     given: Option<Py<PyDict>>,
 }
 
-/// Something that a request waits for and its caller holds, for `sluice._deadlock`.
+/// A limit or lock that a request is waiting for and its caller already holds. The field names
+/// match `sluice._deadlock.HeldEntry`.
 #[derive(IntoPyObject)]
 struct Overlap {
     is_lock: bool,
     key: String,
     held: u32,
     asked: u32,
-    /// Whether a block around the caller holds it.
+    /// Whether an enclosing block holds it.
     is_around: bool,
 }
 
@@ -58,7 +60,8 @@ impl Request {
         })
     }
 
-    /// Begins to acquire. If the request may end without a grant, also returns where the SDK writes the reason.
+    /// Starts the acquisition. If it can time out, also returns the handle that receives the
+    /// reason.
     fn begin(&self, py: Python<'_>) -> PyResult<(Acquiring, Option<Explanation>)> {
         let client = self.client(py)?;
         let client = client.get();
@@ -71,8 +74,8 @@ impl Request {
         }
     }
 
-    /// Finds what this request waits for and the caller holds itself: in enclosing `with` statements, and in
-    /// `loose` slots without a block.
+    /// Finds the limits and locks that this request is waiting for and the caller already holds, in
+    /// enclosing `with` statements or in the `loose` slots outside any block.
     fn of_caller(&self, py: Python<'_>, loose: Vec<Token>) -> Vec<Overlap> {
         let mut found: Vec<Overlap> = Vec::new();
         if !self.asked.waits() {
@@ -99,7 +102,7 @@ impl Request {
         found
     }
 
-    /// Acquires, and blocks the thread meanwhile.
+    /// Acquires, blocking the thread.
     fn wait(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let (py, this) = (slf.py(), slf.get());
         let (mut acquiring, why) = this.begin(py)?;
@@ -168,8 +171,8 @@ impl Request {
     }
 }
 
-/// Turns the result of an acquisition into an object of Python. `None` means that slots were taken for a rate, which
-/// are not held.
+/// Converts the result of an acquisition to a Python object. Returns `None` for a rate limit, whose
+/// slots are not held.
 fn held(
     py: Python<'_>,
     acquired: Acquired,
@@ -233,7 +236,7 @@ impl Request {
         settled(py, self.pending(acquiring, why, hand_over))
     }
 
-    /// As a decorator: each call of the function holds the slots while it runs.
+    /// Decorates a function so that each call holds the slots while it runs.
     fn __call__<'py>(
         slf: &Bound<'py, Self>,
         function: &Bound<'py, PyAny>,
@@ -242,7 +245,7 @@ impl Request {
         decorator.call_method1("decorate", (slf, function))
     }
 
-    /// What is sent to another process asks for the same there.
+    /// Supports pickling. The copy makes the same request in another process.
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let remade = py.import("sluice._aio")?.getattr("remade")?;
         let slots = PyDict::new(py);

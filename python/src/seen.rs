@@ -1,4 +1,4 @@
-//! Limits and locks in the form that `look` and errors show: `sluice._limits.Limit`.
+//! Converts limit and lock snapshots to `sluice._limits.Limit`, for `look` and exceptions.
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -7,7 +7,7 @@ use sluice::client::store::LimitStatus;
 
 use crate::errors::exception;
 
-/// What is known about a limit; `None` if it does not exist.
+/// Returns the `Limit` for a status, or Python's `None` if the limit does not exist.
 pub(crate) fn seen(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
     let key = status.key().to_owned();
     let Some(found) = status.found else {
@@ -19,7 +19,7 @@ pub(crate) fn seen(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
             return Err(exception(py, "Denied", why));
         }
         let why = format!(
-            "{} may not be read, or the server does not answer",
+            "failed to read {}: permission denied, or the server is not responding",
             status.what
         );
         return Err(exception(py, "Unavailable", why));

@@ -1,7 +1,7 @@
-//! Call sites: finds the application's own line, so that a warning names that line and not one of this package.
+//! Finds the application's call site, so that warnings point there rather than into this package.
 //!
-//! Only reads attributes of frames. No bytecode runs, so no signal handler can interrupt the search. Tested by
-//! `tests/test_collection.py` and `tests/test_options.py`.
+//! The search only reads frame attributes. No bytecode runs, so no signal handler can interrupt it.
+//! Tested by `tests/test_collection.py` and `tests/test_options.py`.
 
 use std::ffi::CString;
 
@@ -108,7 +108,8 @@ impl Site {
 
     /// Emits a `RuntimeWarning` at this line, which has already finished running.
     pub(crate) fn warn(&self, py: Python<'_>, message: &str) -> PyResult<()> {
-        // `warnings` records here what it has displayed. Its keys lack the file name, so the message includes it.
+        // The registry that `warnings` uses to suppress duplicates. Its keys lack the file name, so
+        // the message includes it.
         static DISPLAYED: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
         let displayed = DISPLAYED.get_or_init(py, || PyDict::new(py).unbind());
         let file = self.code.bind(py).getattr("co_filename")?.to_string();

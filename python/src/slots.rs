@@ -1,4 +1,4 @@
-//! Slots that are held, until they are released or lost.
+//! The `Slots` class: slots that are held until they are released or lost.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,11 +15,11 @@ use crate::site::{Site, in_destructor};
 use crate::watch::{Watch, note};
 use crate::{locked, logs};
 
-/// Slots and locks that are held. Garbage collection releases them, with a `RuntimeWarning`.
+/// Held slots and locks. Garbage collection releases them with a `RuntimeWarning`.
 #[pyclass(frozen, module = "sluice")]
 pub(crate) struct Slots {
     held: Arc<Held>,
-    /// Set while this object is used in a block of `async with`.
+    /// Set while this object is used in an `async with` block.
     watch: Mutex<Option<Arc<Watch>>>,
 }
 
@@ -52,13 +52,13 @@ impl Slots {
         &self.held
     }
 
-    /// Releases the slots without waiting for an answer. Returns how they were lost, if they were.
+    /// Releases the slots without waiting for a response. Returns the loss if they had been lost.
     fn end(&self) -> Option<Loss> {
         self.held.take()?.check().err()
     }
 
-    /// Ends a block, with its error or `None`. That error goes on to the caller. Slots that were lost are an error of
-    /// their own.
+    /// Ends a block that raised `error`, or `None`. That exception propagates to the caller;
+    /// without one, a loss of the slots raises `SlotsLost`.
     pub(crate) fn end_block(
         &self,
         watch: Option<&Watch>,
@@ -66,10 +66,10 @@ impl Slots {
     ) -> PyResult<()> {
         let py = error.py();
         let error = Some(error).filter(|error| !error.is_none());
-        // First, because a signal handler can raise in any of the later steps.
+        // Release first, because a signal handler can raise in any later step.
         let ended = self.end();
         let is_our_cancel = watch.map_or(Ok(false), |watch| watch.end(py, error))?;
-        // Inside `logging`, the exception of a pending signal would be swallowed.
+        // Handle pending signals now, because `logging` would swallow their exceptions.
         py.check_signals()?;
         logs::flush(py);
         match ended {
@@ -82,7 +82,7 @@ impl Slots {
         }
     }
 
-    /// What is held, with its tokens.
+    /// Returns the held limits and locks with their tokens.
     pub(crate) fn tokens(&self) -> Vec<Token> {
         self.read(client::Slots::tokens).unwrap_or_default()
     }
@@ -91,18 +91,18 @@ impl Slots {
         self.held.read(read)
     }
 
-    /// Why there are no slots to check.
+    /// Returns the error for slots that this object no longer holds.
     fn absent(&self, py: Python<'_>) -> PyErr {
         let why = match self.held.is_released() {
             false => {
-                "the parent of this process holds these slots: acquire again in the forked child"
+                "these slots are held by the parent process; acquire them again in the forked child"
             }
-            true => "these slots were given back",
+            true => "these slots have been released",
         };
         exception(py, "SlotsLost", why)
     }
 
-    /// Releases the slots, and waits until that was acknowledged.
+    /// Starts a release that completes when the server acknowledges it.
     pub(crate) fn releasing(&self) -> Pending {
         let held = self.held.take();
         let released = async move {
@@ -118,7 +118,7 @@ impl Slots {
         })
     }
 
-    /// Waits until the slots are lost.
+    /// Returns a [`Pending`] that completes when the slots are lost.
     fn loss(&self, py: Python<'_>) -> PyResult<Pending> {
         let losing = self.read(client::Slots::lost);
         let losing = losing.ok_or_else(|| self.absent(py))?;
@@ -130,7 +130,8 @@ impl Slots {
 
 #[pymethods]
 impl Slots {
-    /// Raises `SlotsLost` once others may have them. Reads the clock, and asks no server.
+    /// Raises `SlotsLost` if another holder may have the slots. Checks the local clock only,
+    /// without contacting the server.
     fn check(&self, py: Python<'_>) -> PyResult<()> {
         match self.read(client::Slots::check) {
             Some(Ok(())) => Ok(()),
@@ -139,7 +140,7 @@ impl Slots {
         }
     }
 
-    /// `held`, `suspect` (renewals fail: start nothing new), `lost`, or `released`.
+    /// `held`, `suspect` (renewals are failing; do not start new work), `lost` or `released`.
     #[getter]
     fn state(&self) -> &'static str {
         match self.read(client::Slots::state) {
@@ -150,12 +151,12 @@ impl Slots {
         }
     }
 
-    /// The fencing token of a limit or lock.
+    /// Returns the fencing token of a limit or lock.
     fn token(&self, key: &str) -> Option<i64> {
         self.read(|slots| slots.token(key)).flatten()
     }
 
-    /// What is held: a `Grant` for each limit and lock.
+    /// A `Grant` for each held limit and lock.
     #[getter]
     fn grants<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         static GRANT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
@@ -172,36 +173,38 @@ impl Slots {
         PyTuple::new(py, grants.collect::<PyResult<Vec<_>>>()?)
     }
 
-    /// What was asked for with `if_missing="ignore"` and does not exist.
+    /// The keys that were skipped under `if_missing="ignore"` because they do not exist.
     #[getter]
     fn missing<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let missing = self.read(client::Slots::missing).unwrap_or_default();
         PyTuple::new(py, missing.into_iter().map(|wanted| wanted.key))
     }
 
-    /// Name of its claim in the cluster.
+    /// The name of the claim in the cluster.
     #[getter]
     fn claim(&self) -> Option<String> {
         self.read(client::Slots::claim).flatten()
     }
 
-    /// Gives them back, and waits until that was confirmed. A second time does nothing.
+    /// Releases the slots and waits for confirmation. Further calls do nothing.
     fn release(&self, py: Python<'_>) -> PyResult<()> {
         self.releasing().wait(py).map(drop)
     }
 
-    /// The same in asyncio.
+    /// Like `release()`, for asyncio.
     fn arelease<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         settled(py, self.releasing())
     }
 
-    /// Waits in asyncio until they are lost: the `SlotsLost` that `check()` would raise then.
+    /// Waits in asyncio until the slots are lost, and returns the `SlotsLost` that `check()` would
+    /// raise.
     fn lost<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         settled(py, self.loss(py)?)
     }
 
-    /// Ends this object and keeps the slots until their lease has expired, or `resume` takes them up with the text that this
-    /// returns, here or in another process. Ask with `own_claim=True` or an `id`.
+    /// Detaches the slots from this object and returns a string for `resume()`, in this or another
+    /// process. The slots stay held until they are resumed or their lease expires. Requires
+    /// `own_claim=True` or an `id`.
     fn detach(&self, py: Python<'_>) -> PyResult<String> {
         let Some(slots) = self.held.take() else {
             return Err(self.absent(py));
@@ -210,18 +213,18 @@ impl Slots {
             Ok(claim) => serde_json::to_string(&claim).map_err(invalid),
             Err(slots) => {
                 self.held.restore(slots);
-                let why = "other code of this program may use the same claim: acquire with own_claim=True, or with an id";
+                let why = "cannot detach: other acquisitions in this process may use the same claim; acquire with own_claim=True or with an id";
                 Err(invalid(why))
             }
         }
     }
 
-    /// Gives them back without waiting, and says nothing if they are lost.
+    /// Releases the slots without waiting, ignoring any loss.
     fn _end(&self) {
         self.end();
     }
 
-    /// Releases them with a warning that names the line that acquired.
+    /// Releases the slots with a warning that points to where they were acquired.
     fn _abandon(&self, py: Python<'_>, cause: &str) -> PyResult<()> {
         self.held.abandon(py, cause)
     }

@@ -1,7 +1,8 @@
-//! Blocks a thread until a future of the SDK is ready. Meanwhile other Python threads run, and Ctrl-C ends the wait.
-//! Under gevent, `green` blocks the greenlet alone.
+//! Blocks a thread on an SDK future with the GIL released. Ctrl-C interrupts the wait. Under
+//! gevent, the `gevent` module blocks only the greenlet.
 //!
-//! The futures make progress on the SDK's own thread, which never touches Python. Tested by `tests/test_signals.py`.
+//! Futures make progress on the SDK's I/O thread, which never calls into Python. Tested by
+//! `tests/test_signals.py`.
 
 use std::cell::Cell;
 use std::io::{Read as _, Write as _};
@@ -19,12 +20,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::green;
 
-/// How often a waiting thread checks whether it has to stop. A signal ends the wait of the main thread immediately,
-/// unless it comes just before the wait. Exceptions from other threads, such as Prefect's time limits, are noticed
-/// after this time.
+/// How often a waiting thread checks for interruption. A signal wakes the main thread immediately,
+/// unless it arrives just before the wait. Asynchronous exceptions from other threads, such as
+/// Prefect's timeouts, are noticed within this interval.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Whether the process is ending.
+/// Whether the process is exiting.
 static ENDS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
@@ -32,14 +33,14 @@ thread_local! {
     static CLOSES: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Notes that the process is ending. Only daemon threads are left then, and none of them may ask for the interpreter
-/// any more: while the interpreter ends, it would end the thread in the middle of our code, which crashes the process.
+/// Marks the process as exiting. Only daemon threads remain, and they must not reacquire the GIL: a
+/// finalizing interpreter would kill the thread inside Rust code, which crashes the process.
 pub(crate) fn note_end() {
     CLOSES.set(true);
     ENDS.store(true, Ordering::SeqCst);
 }
 
-/// Whether the process is ending.
+/// Returns whether the process is exiting.
 pub(crate) fn has_ended() -> bool {
     ENDS.load(Ordering::SeqCst)
 }
@@ -50,11 +51,11 @@ fn stand_still() -> ! {
     }
 }
 
-/// Blocks this thread until the future is ready. If the handler of a signal raises an exception, as for Ctrl-C, the
-/// future is dropped, which gives the request up.
+/// Blocks this thread until the future is ready. If a signal handler raises, as for Ctrl-C, the
+/// future is dropped, which cancels the request.
 ///
-/// The first poll keeps the interpreter, because most slots are free. No thread that holds a lock of the SDK ever waits for
-/// the interpreter, so this cannot deadlock.
+/// The first poll keeps the GIL, because slots are usually free. That cannot deadlock: no thread
+/// waits for the GIL while it holds an SDK lock.
 pub(crate) fn wait<F>(py: Python<'_>, mut future: F) -> PyResult<F::Output>
 where
     F: Future + Send + Unpin,
@@ -63,7 +64,7 @@ where
     if let Poll::Ready(done) = poll_once(Pin::new(&mut future)) {
         return Ok(done);
     }
-    // At the end of the process no greenlet runs any more.
+    // Greenlets no longer run during process exit.
     if !has_ended()
         && let Some(hall) = green::hall(py)?
     {
@@ -91,7 +92,7 @@ where
             return Ok(done);
         }
         py.check_signals()?;
-        // Python raises exceptions from other threads only when a Python function runs.
+        // Python delivers asynchronous exceptions only while a Python function is running.
         static LOOK: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
         LOOK.import(py, "sluice._aio", "look")?.call0()?;
     }
@@ -102,22 +103,22 @@ pub(crate) fn poll_once<F: Future + ?Sized>(future: Pin<&mut F>) -> Poll<F::Outp
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// The number that Python has for this thread. Under gevent, each greenlet has one.
+/// Returns Python's identifier for this thread. Under gevent, each greenlet has its own.
 pub(crate) fn this_thread(py: Python<'_>) -> PyResult<u64> {
     static THIS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let this = THIS.import(py, "threading", "get_ident")?.call0()?;
     this.extract()
 }
 
-/// Whether this is the main thread, which alone handles signals.
+/// Returns whether this is the main thread, the only one that handles signals.
 fn is_main_thread(py: Python<'_>) -> PyResult<bool> {
     static MAIN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    // Not cached, because a forked child has another main thread.
+    // Not cached, because a forked child may have a different main thread.
     let main = MAIN.import(py, "threading", "main_thread")?.call0()?;
     main.getattr("ident")?.eq(this_thread(py)?)
 }
 
-/// Wakes a thread that is parked.
+/// Wakes a parked thread.
 struct Unpark(Thread);
 
 impl Wake for Unpark {
@@ -126,7 +127,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Wakes a thread that reads the other end of the socket.
+/// Wakes a thread that is polling the other end of the socket.
 struct Line(UnixStream);
 
 impl Line {
@@ -137,7 +138,7 @@ impl Line {
         Ok((reads, Arc::new(Self(writes))))
     }
 
-    /// Waits for a wake or a signal.
+    /// Waits for a wakeup or a signal.
     fn wait(mut reads: &UnixStream) {
         let time = Timespec::try_from(LOOK_EVERY).ok();
         let _ = poll(&mut [PollFd::new(reads, PollFlags::IN)], time.as_ref());
@@ -147,7 +148,7 @@ impl Line {
 
 impl Wake for Line {
     fn wake(self: Arc<Self>) {
-        // If the socket is full, the thread is woken already.
+        // If the socket is full, a wakeup is already pending.
         let _ = (&self.0).write(&[1]);
     }
 }

@@ -1,9 +1,12 @@
-//! Ends the body of `async with` when its slots are lost: its task is cancelled, as `asyncio.timeout` does it.
+//! Cancels the task of an `async with` block when its slots are lost, in the same way as
+//! `asyncio.timeout`.
 //!
-//! The task is referenced weakly, so a task that can never resume is collected, which ends its blocks.
+//! The task is referenced weakly, so a task that can never resume is collected, which ends its
+//! blocks.
 //!
-//! Most blocks end before their event loop runs again, and a task cannot be cancelled before that. So a block is only
-//! put on a list when it begins, and watched from the loop's next round on. Tested by `tests/test_asyncio.py`.
+//! Most blocks exit before their event loop runs again, and a task cannot be cancelled before then.
+//! So entering a block only queues it, and watching starts in the loop's next iteration. Tested by
+//! `tests/test_asyncio.py`.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -25,10 +28,10 @@ use crate::{locked, push_pruning};
 
 type Losing = Pin<Box<dyn Future<Output = Loss> + Send>>;
 
-/// A block whose slots may be lost.
+/// Watches one block for the loss of its slots.
 pub(crate) struct Watch {
     task: Py<PyWeakrefReference>,
-    /// How many requests to cancel the task existed when the block began.
+    /// The task's number of pending cancellation requests when the block was entered.
     cancelling: u32,
     held: Weak<Held>,
     stage: Mutex<Stage>,
@@ -42,25 +45,25 @@ enum Stage {
     Over,
 }
 
-/// Blocks that have begun since their event loop last ran.
+/// Blocks that were entered since their event loop last ran.
 struct Fresh {
     event_loop: Py<PyAny>,
     noted: Mutex<Vec<Weak<Watch>>>,
 }
 
 thread_local! {
-    /// The new blocks of the event loop on this thread, until its next round. The loop owns the list, so both end
-    /// together.
+    /// The new blocks of this thread's event loop, until its next iteration. The loop owns the
+    /// list, so they are dropped together.
     static FRESH: RefCell<Weak<Fresh>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Runs once in the loop's next round.
+/// A callback that runs once in the loop's next iteration.
 #[pyclass(frozen, module = "sluice._sluice")]
 struct Round(Mutex<Option<Arc<Fresh>>>);
 
 impl Drop for Round {
     fn drop(&mut self) {
-        // The list is still here only if the loop was closed before this round.
+        // The list remains only if the loop was closed before the callback ran.
         let Some(fresh) = locked(&self.0).take() else {
             return;
         };
@@ -95,10 +98,11 @@ impl Round {
     }
 }
 
-/// The event loop that runs on this thread.
+/// Returns the event loop that is running on this thread.
 fn running_loop(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     static RUNNING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    // Unlike the other functions of asyncio, this one returns `None` if there is no loop, and raises no exception.
+    // Unlike the public asyncio functions, this returns `None` instead of raising if there is no
+    // loop.
     let running = RUNNING
         .import(py, "asyncio", "_get_running_loop")?
         .call0()?;
@@ -112,15 +116,15 @@ fn task_of<'py>(event_loop: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, Py
     Ok((!task.is_none()).then_some(task))
 }
 
-/// The asyncio task that runs on this thread.
+/// Returns the asyncio task that is running on this thread.
 pub(crate) fn current_task(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     running_loop(py)?.as_ref().map_or(Ok(None), task_of)
 }
 
-/// Returns the running task, and the list of blocks that waits for the next round of its event loop.
+/// Returns the running task, and the list of blocks for the next iteration of its event loop.
 fn fresh(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<Fresh>)>> {
-    // In Python 3.11, asking for the loop costs a system call, so this is done only once in each round. The list may
-    // belong to a loop that has stopped, which has no running task.
+    // In Python 3.11, getting the running loop costs a system call, so do it only once per
+    // iteration. The list may belong to a stopped loop, which has no running task.
     if let Some(fresh) = FRESH.with_borrow(Weak::upgrade)
         && let Some(task) = task_of(fresh.event_loop.bind(py))?
     {
@@ -142,7 +146,7 @@ fn fresh(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<Fresh>)>> {
     Ok(Some((task, fresh)))
 }
 
-/// Puts a block that begins on the list; `None` if no asyncio task runs.
+/// Queues a newly entered block to be watched. Returns `None` outside an asyncio task.
 pub(crate) fn note(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<Watch>>> {
     let Some((task, fresh)) = fresh(py)? else {
         return Ok(None);
@@ -177,7 +181,7 @@ impl Watch {
         });
     }
 
-    /// Starts to watch the slots. Returns whether there is nothing to watch any more.
+    /// Starts watching the slots. Returns `true` if there is nothing left to watch.
     pub(crate) fn begin(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
         let held = self.held.upgrade();
         let Some(losing) = held.and_then(|held| held.read(client::Slots::lost)) else {
@@ -187,7 +191,7 @@ impl Watch {
         self.look(py)
     }
 
-    /// Cancels the task if the slots are lost. Returns whether there is nothing to watch any more.
+    /// Cancels the task if the slots are lost. Returns `true` if there is nothing left to watch.
     pub(crate) fn look(&self, py: Python<'_>) -> PyResult<bool> {
         let mut stage = locked(&self.stage);
         let Stage::Watches(losing, waker) = &mut *stage else {
@@ -202,14 +206,15 @@ impl Watch {
         };
         *stage = Stage::Lost;
         drop(stage);
-        let why = format!("the slots of this block are lost: {loss}");
+        let why = format!("the slots of this block were lost: {loss}");
         if let Some(task) = self.task.bind(py).upgrade() {
             task.call_method1(intern!(py, "cancel"), (why,))?;
         }
         Ok(true)
     }
 
-    /// Ends the block with this exception. Returns whether only our own cancel caused the exception.
+    /// Ends the block with this exception. Returns whether it was caused solely by this watch's
+    /// cancellation.
     pub(crate) fn end(&self, py: Python<'_>, error: Option<&Bound<'_, PyAny>>) -> PyResult<bool> {
         let stage = std::mem::replace(&mut *locked(&self.stage), Stage::Over);
         if !matches!(stage, Stage::Lost) {

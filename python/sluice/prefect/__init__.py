@@ -1,6 +1,6 @@
-"""Prefect's concurrency functions and lock manager, on Sluice's limits and locks: change the import, and nothing else.
+"""Drop-in replacements for Prefect's concurrency functions and lock managers. Only the import changes.
 
-| of Prefect | here |
+| Prefect | Sluice |
 |---|---|
 | `prefect.concurrency.sync`, `.asyncio` | `sluice.prefect.sync`, `.asyncio` |
 | `prefect.concurrency.v1.sync`, `.v1.asyncio` | `sluice.prefect.v1.sync`, `.v1.asyncio` |

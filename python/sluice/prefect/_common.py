@@ -1,4 +1,4 @@
-"""What the sync and the async functions share: names, holders, errors, words and events of Prefect."""
+"""Code shared by the sync and async functions: Prefect's names, holders, errors, log messages and events."""
 
 from __future__ import annotations
 
@@ -27,37 +27,37 @@ if TYPE_CHECKING:
 
 PREFECT_LEASE = 300
 HOLDER_MAX = 256
-"""Longest text that a claim says of its holder."""
+"""The maximum length of a claim's holder description."""
 FRESH = 60.0
-"""For so many seconds the size of a limit is remembered, for events."""
+"""How long the size of a limit is cached for events, in seconds."""
 
 _names: dict[str, str] = {}
 _sizes: WeakKeyDictionary[sluice.Client, dict[str, tuple[float, str | None]]] = WeakKeyDictionary()
 
 
 def key_of(name: str) -> str:
-    """The key of the limit that has this name in Prefect: `My DB_writes` is `my-db-writes`.
+    """Returns the key for a Prefect limit name: `My DB_writes` becomes `my-db-writes`.
 
-    Two names that would be one key are an error, never one limit.
+    Raises if two names map to the same key, rather than merging their limits.
     """
     namespace, slash, plain = name.rpartition("/")
     like = _key_like(plain)
     if like is None:
-        raise ConcurrencySlotAcquisitionError(f"no limit can have the name {name!r}: it has no letter or digit")
+        raise ConcurrencySlotAcquisitionError(f"invalid limit name {name!r}: it must contain a letter or digit")
     key = namespace + slash + like
     known = _names.setdefault(key, name)
     if known != name:
-        raise ConcurrencySlotAcquisitionError(f"limits {known!r} and {name!r} would both be {key!r}: rename one")
+        raise ConcurrencySlotAcquisitionError(f"limits {known!r} and {name!r} both map to the key {key!r}; rename one")
     return key
 
 
 def limit_id(name: str) -> UUID:
-    """The id that a limit has in Prefect's events, for automations that look for it."""
+    """Returns the ID of a limit in Prefect's events, for automations to match on."""
     return uid(key_of(name))
 
 
 def holder_of(holder: ConcurrencyLeaseHolder | None) -> str | None:
-    """What people see in `sluice holders`: the given holder, else the run that this is called in."""
+    """Returns the description for `sluice holders`: the given holder, or else the current task or flow run."""
     if holder is not None:
         return f"{holder.type} {holder.id}"[:HOLDER_MAX]
     if task := TaskRunContext.get():
@@ -67,17 +67,17 @@ def holder_of(holder: ConcurrencyLeaseHolder | None) -> str | None:
 
 
 def if_missing(strict: bool) -> Literal["deny", "ignore"]:
-    """What a limit means that does not exist."""
+    """Maps Prefect's `strict` to `if_missing`."""
     return "deny" if strict else "ignore"
 
 
 def lease_of(seconds: float) -> float | None:
-    """300 s is Prefect's default, and says nothing: then the lease is as the limits say, or a minute."""
+    """Treats Prefect's default of 300 s as unset, so that the limits' lease applies, or else one minute."""
     return None if seconds == PREFECT_LEASE else seconds
 
 
 def logger() -> Logger | LoggerAdapter[Any]:
-    """That of the run, else Prefect's."""
+    """Returns the current run's logger, or else Prefect's concurrency logger."""
     try:
         of_run: Logger | LoggerAdapter[Any] = get_run_logger()
     except Exception:
@@ -86,7 +86,7 @@ def logger() -> Logger | LoggerAdapter[Any]:
 
 
 class Kind(NamedTuple):
-    """How one generation of Prefect's functions speaks."""
+    """The event prefix and exception types of one version of Prefect's API."""
 
     events: str
     late: type[Exception]
@@ -97,7 +97,7 @@ V2 = Kind("prefect.concurrency-limit", AcquireConcurrencySlotTimeoutError, Concu
 
 
 class Asked:
-    """What one call of Prefect's functions asks for."""
+    """The state of one call of a Prefect function."""
 
     def __init__(
         self,
@@ -115,48 +115,48 @@ class Asked:
         self._client = sluice.client()
 
     def translated(self, error: sluice.AcquireError) -> Exception:
-        """Prefect's own error, so that what catches it goes on to do so."""
-        # Else `max_retries` has ended it.
+        """Converts an error to Prefect's exception, so that existing handlers keep working."""
+        # A timeout before the deadline means that `max_retries` was exhausted.
         if isinstance(error, TimeoutError) and self._timeout is not None and error.waited >= self._timeout:
             late = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {error}"
             return self._kind.late(late)
         return self._kind.refused(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {error}")
 
     def say_missing(self, missing: Iterable[str]) -> None:
-        """Says in the run's log that it goes on without some limits."""
+        """Logs the limits that are skipped because they do not exist."""
         if names := [self.keys[key] for key in missing]:
             logger().warning(f"Concurrency limits {names!r} do not exist - skipping acquisition.")
 
     def end(self, slots: sluice.Slots) -> None:
-        """Gives back what is held still. What was lost is a warning: the body has gone on without it."""
+        """Releases the slots. If they were lost, logs a warning, because the body kept running without them."""
         is_lost = slots.state == "lost"
         slots._end()
         if is_lost:
             logger().warning("The slots were lost while they were in use: the limit may have been exceeded.")
 
     def unknown(self) -> list[str]:
-        """Limits whose size has to be looked up for events."""
+        """Returns the limits whose size is not cached or is stale."""
         known = _sizes.setdefault(self._client, {})
         return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - FRESH]
 
     @contextmanager
     def remembering(self, key: str) -> Iterator[list[sluice.Limit | None]]:
-        """Remembers what the body finds of a limit."""
+        """Caches the size of the limit that the body appends to the yielded list."""
         found: list[sluice.Limit | None] = []
-        # Who may not read limits has events without their sizes.
+        # Without permission to read limits, events are emitted without sizes.
         with suppress(sluice.AcquireError):
             yield found
         size = "unknown" if not found else str(found[0].slots) if found[0] else None
         _sizes[self._client][key] = time.monotonic(), size
 
     def there(self) -> list[str]:
-        """Limits that exist."""
+        """Returns the limits that exist."""
         return [key for key in self.keys if _sizes[self._client][key][1] is not None]
 
     def emit(
         self, phase: str, keys: Iterable[str], follows: Mapping[str, Event | None] | None = None
     ) -> dict[str, Event | None]:
-        """The events of Prefect, one for each limit, so that its page and its automations see them."""
+        """Emits one Prefect event per limit, for Prefect's UI and automations."""
         ids = {key: f"{self._kind.events}.{limit_id(_names[key])}" for key in keys}
         emitted = {}
         for key, own in ids.items():

@@ -1,4 +1,4 @@
-"""`prefect.concurrency.asyncio`, on Sluice: the same names and signatures."""
+"""A drop-in replacement for `prefect.concurrency.asyncio`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def concurrency(
     holder: ConcurrencyLeaseHolder | None = None,
     raise_on_lease_renewal_failure: bool | None = None,
 ) -> AsyncGenerator[sluice.Slots | None, None]:
-    """Holds slots of limits while the body runs."""
+    """Holds slots of the named limits while the body runs."""
     if not names:
         yield None
         return
@@ -53,7 +53,7 @@ async def concurrency(
 
 @asynccontextmanager
 async def held(asked: Asked, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots, None]:
-    """Holds slots while the body runs. If they are lost, the body is cancelled, or there is a warning."""
+    """Holds slots while the body runs. Losing them cancels the body if `fails` is set, or else logs a warning."""
     try:
         slots = await request.aacquire()
     except sluice.AcquireError as error:
@@ -82,7 +82,7 @@ async def rate_limit(
     timeout_seconds: float | None = None,
     strict: bool = False,
 ) -> None:
-    """Waits until slots were taken from limits that give them back with time."""
+    """Takes slots from the named rate limits, waiting until they are available."""
     if not names:
         return
     asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
@@ -100,7 +100,7 @@ async def rate_limit(
 
 
 async def look(asked: Asked) -> None:
-    """Looks up what events have to say."""
+    """Loads the limit sizes that events include."""
     for key in asked.unknown():
         with asked.remembering(key) as found:
             found.append((await settled(sluice.client()._look([key], False)))[0])

@@ -1,4 +1,4 @@
-"""`prefect.concurrency.sync`, on Sluice: the same names and signatures."""
+"""A drop-in replacement for `prefect.concurrency.sync`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def concurrency(
     holder: ConcurrencyLeaseHolder | None = None,
     raise_on_lease_renewal_failure: bool | None = None,
 ) -> Generator[sluice.Slots | None, None, None]:
-    """Holds slots of limits while the body runs."""
+    """Holds slots of the named limits while the body runs."""
     if not names:
         yield None
         return
@@ -50,7 +50,7 @@ def concurrency(
 
 @guarded
 def held(asked: Asked, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
-    """Holds slots while the body runs. If they are lost, that is an error at its end, or a warning."""
+    """Holds slots while the body runs. Losing them raises on exit if `fails` is set, or else logs a warning."""
     try:
         slots = request.acquire()
     except sluice.AcquireError as error:
@@ -79,7 +79,7 @@ def rate_limit(
     timeout_seconds: float | None = None,
     strict: bool = False,
 ) -> None:
-    """Blocks until slots were taken from limits that give them back with time."""
+    """Takes slots from the named rate limits, blocking until they are available."""
     if not names:
         return
     asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
@@ -96,7 +96,7 @@ def rate_limit(
 
 
 def look(asked: Asked) -> None:
-    """Looks up what events have to say."""
+    """Loads the limit sizes that events include."""
     for key in asked.unknown():
         with asked.remembering(key) as found:
             found.append(sluice.client()._look([key], False).wait()[0])

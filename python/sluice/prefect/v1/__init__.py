@@ -1,1 +1,1 @@
-"""`prefect.concurrency.v1`, on Sluice: limits of tags, held by task runs."""
+"""A drop-in replacement for `prefect.concurrency.v1`: tag-based limits for task runs."""

@@ -1,4 +1,4 @@
-"""What the sync and the async function share."""
+"""Code shared by the sync and async functions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ V1 = Kind("prefect.concurrency-limit.v1", AcquireConcurrencySlotTimeoutError, Co
 
 
 def ask(names: str | list[str], task_run_id: UUID, timeout: float | None) -> tuple[Asked, sluice.Request]:
-    """A slot of the limit `tag:NAME` for each name. The same task run acquires once, also in another process."""
+    """Builds a request for one slot of `tag:NAME` per name. It is idempotent per task run, even across processes."""
     asked = Asked(names, timeout, {"task_run_id": str(task_run_id)}, V1, prefix="tag:")
     what = f"{task_run_id} {timeout} {sorted(asked.keys)}"
     id = f"prefect-{hashlib.sha256(what.encode()).hexdigest()[:40]}"

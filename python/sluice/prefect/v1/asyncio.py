@@ -1,4 +1,4 @@
-"""`prefect.concurrency.v1.asyncio`, on Sluice: the same name and signature."""
+"""A drop-in replacement for `prefect.concurrency.v1.asyncio`."""
 
 from __future__ import annotations
 

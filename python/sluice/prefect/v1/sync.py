@@ -1,4 +1,4 @@
-"""`prefect.concurrency.v1.sync`, on Sluice: the same name and signature."""
+"""A drop-in replacement for `prefect.concurrency.v1.sync`."""
 
 from __future__ import annotations
 
