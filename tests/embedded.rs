@@ -1,4 +1,5 @@
-//! The SDK inside one process: the test bodies that it shares with the cluster, and tests of its own.
+//! Tests of the embedded (in-process) SDK: the tests shared with the cluster backend, plus
+//! embedded-only tests.
 
 #![cfg(test)]
 

@@ -1,4 +1,4 @@
-"""Where tests have their limits: inside this process, and on a real control plane if `SLUICE_KUBECTL` names one."""
+"""Test backends: embedded limits, and a real control plane if `SLUICE_KUBECTL` is set."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ import pytest
 import sluice
 
 SOON = 30.0
-"""Longest that anything is waited for."""
+"""The timeout for every wait, in seconds."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mixes the tests: a worker runs neighbours one after the other, and these often wait for the same reason."""
+    """Shuffles the tests deterministically: a worker runs adjacent tests serially, and those are often all slow."""
     items.sort(key=lambda item: zlib.crc32(item.nodeid.encode()))
 
 
 class Stage(Protocol):
-    """Somewhere with limits and locks."""
+    """A backend that provides limits and locks."""
 
     def create(self, limits: dict[str, Any], locks: tuple[str, ...] = ()) -> None:
-        """Creates limits: `"gpu:*"` is a family, and what is no number is a spec."""
+        """Creates limits. A key such as `"gpu:*"` is a family, and a non-numeric value is a spec."""
 
     def client(self, **options: Any) -> sluice.Client:
-        """A client, as another process would have one."""
+        """Returns an independent client, as if in another process."""
 
 
 class Here:
@@ -48,7 +48,7 @@ class Here:
 
 
 class Cluster:
-    """A namespace on the control plane. It is created with the first objects in it."""
+    """A namespace on the control plane, created along with its first objects."""
 
     def __init__(self) -> None:
         self.namespace = f"python-{uuid.uuid4().hex[:12]}"
@@ -79,7 +79,7 @@ class Cluster:
 
 @pytest.fixture(params=["here", "cluster"])
 def stage(request: pytest.FixtureRequest) -> Stage:
-    """Each test that names it runs on both."""
+    """Runs the test once against each backend."""
     if request.param == "here":
         return Here()
     if "SLUICE_KUBECTL" not in os.environ:
@@ -89,13 +89,13 @@ def stage(request: pytest.FixtureRequest) -> Stage:
 
 @pytest.fixture
 def client(stage: Stage) -> Iterator[sluice.Client]:
-    """A client that is the module's, too."""
+    """A client that is also the module's default client."""
     with stage.client() as client:
         yield client
 
 
 class Interrupted(Exception):
-    """Raised by the signal handler of the fixture `interrupts`."""
+    """Raised by the signal handler of the `interrupts` fixture."""
 
 
 class _Tripwire:
@@ -122,7 +122,7 @@ def interrupts() -> Iterator[None]:
 
 
 def until(client: sluice.Client, key: str, held: int, waiting: int) -> None:
-    """Waits until so many slots are held, and so many requests wait."""
+    """Waits until the limit has `held` slots in use and `waiting` queued requests."""
     end = time.monotonic() + SOON
     while True:
         limit = client.look(key)

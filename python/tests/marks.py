@@ -1,6 +1,6 @@
-"""Marks that holders leave in a file, from whatever process, and what these prove.
+"""Records hold intervals from any process in a file, and checks them against the limits.
 
-They are judged from the outside: what the SDK believes about itself, and what a server has written down, plays no part.
+The check is black-box: it relies on neither the SDK's state nor the server's.
 """
 
 from __future__ import annotations
@@ -13,27 +13,27 @@ from typing import Any
 import sluice
 
 FILE = "SLUICE_MARKS"
-"""The variable that names the file."""
+"""The environment variable that holds the file's path."""
 WORK = 0.03
-"""How long a holder works, in seconds."""
+"""How long each holder works, in seconds."""
 
 
 def work(key: str, **options: Any) -> None:
-    """Works with a slot, or with the lock `deploy`, and leaves a mark."""
+    """Holds a slot, or the `deploy` lock, and records the interval."""
     request = sluice.lock(key, **options) if key == "deploy" else sluice.concurrency(key, **options)
     with request as slots:
         begun = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         time.sleep(WORK)
         ended = time.clock_gettime_ns(time.CLOCK_MONOTONIC)
         mark = f"{key} {begun} {ended} {slots.token(key)} {os.getpid()}\n"
-    # One write to a file that is only appended to is never torn.
+    # A single write to an append-only file is atomic.
     file = os.open(os.environ[FILE], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     os.write(file, mark.encode())
     os.close(file)
 
 
 def judge(path: Path, slots: dict[str, int]) -> dict[str, int]:
-    """Checks that never more than `slots` have worked at once, and returns how many have worked with each key."""
+    """Checks that concurrency never exceeded `slots`, and returns the number of holds per key."""
     marks = [line.split() for line in path.read_text().splitlines()] if path.exists() else []
     count = {}
     for key, most in slots.items():

@@ -1,4 +1,5 @@
-//! The package for Python, with pytest, ruff and mypy. Everything but Python itself is installed below `target/`.
+//! Runs pytest, ruff and mypy on the Python package. Everything except Python itself is installed
+//! under `target/`.
 
 #![cfg(test)]
 
@@ -14,7 +15,7 @@ use std::process::Command;
 use cluster::Cluster;
 use environment::{PACKAGE, SITE, environment, run};
 
-/// Tests that wait run at once, and idle workers take over what others have not begun.
+/// Runs tests in parallel, since many of them wait. Idle workers steal tests that have not started.
 const AT_ONCE: [&str; 4] = ["-n", "6", "--dist", "worksteal"];
 
 fn pytest(requirements: &str) -> Command {
@@ -29,14 +30,15 @@ fn pytest(requirements: &str) -> Command {
             SITE.with_file_name("hypothesis"),
         )
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        // Else this folder would be looked in first, where the package lacks its library.
+        // Otherwise Python would import the package from this directory, which lacks the native
+        // library.
         .env("PYTHONSAFEPATH", "1")
         // `tests/run` installs CPython's `test` package there if the interpreter lacks it.
         .env(
             "SLUICE_TEST_TOOLS",
             sluice_testenv::assets::tools().unwrap(),
         )
-        // No test finds a cluster of the person who runs it.
+        // Keeps tests from reaching the developer's own cluster.
         .env("KUBECONFIG", "/nonexistent");
     pytest
 }
@@ -69,7 +71,7 @@ async fn on_a_control_plane() {
 
 #[test]
 fn in_flows_and_tasks_of_prefect() {
-    // Warnings of Prefect are its own.
+    // Prefect's own warnings are not failures here.
     show(&run(pytest("requirements-prefect.txt").args([
         "tests/test_prefect.py",
         "-W",
@@ -81,7 +83,7 @@ fn in_flows_and_tasks_of_prefect() {
 fn types_and_style() {
     let bin = environment("requirements.txt");
     let root = Path::new(PACKAGE).join("..");
-    // All Python of the repository.
+    // Covers all Python code in the repository.
     for arguments in [&["check"][..], &["format", "--check", "--diff"]] {
         run(Command::new(bin.join("ruff"))
             .args(arguments)
@@ -93,13 +95,13 @@ fn types_and_style() {
         .args(["sluice", "tests", "--cache-dir"])
         .arg(SITE.with_file_name("mypy"))
         .current_dir(PACKAGE));
-    // Programs that people copy, as they are, with what they name and do not define.
+    // Type-checks the documentation examples verbatim, since users copy them.
     let programs = programs_of("docs/rates.md");
     let python = || Command::new(bin.join("python"));
     run(python()
         .args(["-m", "mypy", "--check-untyped-defs", "--config-file="])
         .arg("--cache-dir")
-        // Mypy uses no cache that was made with other options.
+        // Mypy ignores a cache that was built with different options.
         .arg(SITE.with_file_name("mypy-programs"))
         .args(&programs)
         .current_dir(&*SITE));
@@ -110,7 +112,7 @@ fn types_and_style() {
         .current_dir(&*SITE));
 }
 
-/// Writes each program of a page into a file beside the package.
+/// Writes each example in a documentation page to a file next to the package.
 fn programs_of(page: &str) -> Vec<PathBuf> {
     let text = fs::read_to_string(Path::new(PACKAGE).join("..").join(page)).unwrap();
     let parts = text.split("```python\n").skip(1);

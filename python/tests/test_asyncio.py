@@ -1,4 +1,4 @@
-"""Event loops: nothing is left behind, whatever ends a wait."""
+"""Tests asyncio support: nothing leaks, however a wait finishes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 @pytest.fixture(params=[asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Run:
-    """Runs a coroutine to its end, on either kind of loop."""
+    """Runs a coroutine to completion, on each event loop implementation."""
     return request.param  # type: ignore[no-any-return]
 
 
@@ -144,7 +144,7 @@ def test_who_waits_for_oneself_is_told(run: Run) -> None:
             with pytest.warns(RuntimeWarning, match="holds 1 of 1 slots"), pytest.raises(TimeoutError):
                 async with sluice.concurrency("gpu", timeout=0.2):
                     pass
-            # Another task waits for this one, and not for itself.
+            # A different task waiting for this one is not a self-deadlock.
             waiting = asyncio.create_task(request.aacquire())
             await asyncio.sleep(0.01)
         await (await waiting).arelease()

@@ -1,4 +1,4 @@
-"""The end of a block releases that block's slots or raises: from any thread or task, and with a pending signal."""
+"""Exiting a block releases that block's slots or raises: from any thread or task, and with a pending signal."""
 
 from __future__ import annotations
 

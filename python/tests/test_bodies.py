@@ -1,4 +1,4 @@
-"""What the SDK's own tests do (`tests/sdk_bodies`), from Python: inside the process and on a real control plane."""
+"""Python versions of the SDK tests in `tests/sdk_shared`, run embedded and on a real control plane."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_the_first_to_wait_is_the_first_to_get(stage: Stage, client: sluice.Clie
         for number in range(2):
             threads.submit(wait, number)
             until(client, "gpu", 1, number + 1)
-            # A server's creation times are whole seconds.
+            # Server creation timestamps have one-second resolution.
             time.sleep(1.1)
     assert order == [0, 1]
 
@@ -90,7 +90,7 @@ def test_a_timeout_names_the_place_in_the_queue(stage: Stage, client: sluice.Cli
     with ThreadPoolExecutor() as threads, client.concurrency("gpu", own_claim=True):
         first = threads.submit(client.concurrency("gpu", own_claim=True, timeout=SOON).acquire)
         until(client, "gpu", 1, 1)
-        # A server's creation times are whole seconds, and a controller says after some more why a claim waits.
+        # Server creation timestamps have one-second resolution, and the controller reports a wait reason only later.
         time.sleep(1.1)
         with pytest.raises(sluice.AcquireTimeout) as raised:
             client.concurrency("gpu", own_claim=True, timeout=8 if isinstance(stage, Cluster) else 0.1).acquire()
@@ -104,7 +104,7 @@ def test_only_the_newest_of_a_name_waits(stage: Stage, client: sluice.Client) ->
         with client.concurrency("gpu", own_claim=True):
             older = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=SOON).acquire)
             until(client, "gpu", 1, 1)
-            # A server's creation times are whole seconds.
+            # Server creation timestamps have one-second resolution.
             time.sleep(1.1)
             newer = threads.submit(client.concurrency("gpu", only_latest="deploy", timeout=SOON).acquire)
             with pytest.raises(sluice.Denied, match="newer"):
@@ -116,7 +116,7 @@ def test_what_is_missing_is_said_ignored_or_created(stage: Stage, client: sluice
     stage.create({"gpu": 1})
     with pytest.raises(LookupError, match=r"none does not exist.*if_missing") as raised:
         sluice.concurrency("none").acquire()
-    # The controller also says what to write on a pod, which this is not.
+    # The controller's message also suggests a pod annotation, which does not apply to a claim.
     assert "sluice.dev" not in str(raised.value)
     with pytest.raises(sluice.LimitMissing):
         sluice.lock("none").acquire()
@@ -184,7 +184,7 @@ def test_one_id_acquires_once(stage: Stage, client: sluice.Client) -> None:
         taking_over = threads.submit(request.acquire)
         while first.state != "lost":
             time.sleep(0.01)
-        # The next one waits until this one has stopped.
+        # The next holder waits until this one has stopped.
         with pytest.raises(sluice.SlotsLost, match="taken over"):
             first.release()
         second = taking_over.result(SOON)
@@ -292,7 +292,7 @@ def test_a_rate_is_taken_and_comes_back(stage: Stage, client: sluice.Client) -> 
     begun = time.monotonic()
     sluice.rate_limit({"api": 2, "day": 1})
     sluice.rate_limit("api", timeout=SOON)
-    # The limit has a clock of its own, in milliseconds.
+    # The limit uses a separate clock with millisecond resolution.
     assert time.monotonic() - begun >= 0.9
 
 
@@ -343,7 +343,7 @@ def test_a_lock_has_the_manners_of_threading(stage: Stage, client: sluice.Client
     assert lock.locked()
     assert not other.acquire(blocking=False)
     assert not other.acquire(timeout=0.2)
-    # Any thread may release it.
+    # Any thread can release the lock.
     with ThreadPoolExecutor() as threads:
         threads.submit(lock.release).result(SOON)
     with pytest.raises(RuntimeError):
@@ -362,7 +362,7 @@ def test_locks_by_key_and_holder(stage: Stage) -> None:
     here, there = stage.client().locks, stage.client().locks
     for key in ("report", "Any Text / at all"):
         assert here.acquire(key, "a")
-        # The same holder is told so, wherever it asks; another one is not let in.
+        # The same holder succeeds through either manager; a different holder does not.
         assert there.acquire(key, "a", 0)
         assert not there.acquire(key, "b", 0)
         assert not there.wait_for(key, 0.1)

@@ -1,4 +1,4 @@
-"""How a client finds its cluster, and what it says when it does not."""
+"""Tests cluster discovery, and the errors raised when it fails."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from conftest import SOON, Cluster, Stage
 
 @pytest.fixture
 def kubeconfig(stage: Stage) -> dict[str, Any]:
-    """That of the control plane, for another user."""
+    """The control plane's kubeconfig, for a different user."""
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits have none")
     command = [os.environ["SLUICE_KUBECTL"], "config", "view", "--raw", "--minify", "-o", "json"]

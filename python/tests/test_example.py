@@ -1,4 +1,4 @@
-"""What people see first: the tour, and what editors and `help` show of a request."""
+"""Tests the example tour, and the request signatures that editors and `help` display."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_the_recipe_for_a_laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 def test_all_options_are_shown(function: Callable[..., Any]) -> None:
     shown = inspect.signature(function).parameters
     assert shown.keys() - {"self", "names", "occupy"} == Options.__annotations__.keys()
-    # What is shown as a default is one.
+    # The displayed defaults must be the real defaults.
     options: Any = {name: it.default for name, it in shown.items() if it.kind is it.KEYWORD_ONLY}
     with sluice.embedded({"gpu": 1}), sluice.concurrency("gpu", **options) as slots:
         assert slots.grants[0].slots == 1

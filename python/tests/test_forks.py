@@ -1,4 +1,4 @@
-"""Forked children: they get a clear error or connect anew, and never hang."""
+"""Tests that forked children get a clear error or reconnect, and never hang."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from conftest import SOON, Cluster, Stage, until
 
 
 def in_a_child(body: Callable[[], None]) -> None:
-    """Runs it in a forked child, which has to end well and in time."""
+    """Runs `body` in a forked child, which must exit successfully before the timeout."""
     child = os.fork()
     if child == 0:
         signal.alarm(int(SOON))
@@ -41,7 +41,7 @@ def test_a_child_of_embedded_limits_is_told(stage: Stage) -> None:
             with pytest.raises(sluice.SlotsLost, match="parent"):
                 slots.check()
             slots.release()
-            # Its own limits work.
+            # Limits created in the child work.
             with sluice.embedded({"gpu": 1}), request:
                 pass
 
@@ -77,7 +77,7 @@ if __name__ == "__main__":
 def test_a_child_that_is_not_forked_does_not_go_to_the_cluster(tmp_path: Path) -> None:
     program = tmp_path / "spawns.py"
     program.write_text(SPAWNS)
-    # There is no cluster, and that is another error.
+    # There is no cluster, which raises a different error.
     environment = {**os.environ, "KUBECONFIG": "/nonexistent"}
     ended = subprocess.run([sys.executable, program], env=environment, capture_output=True, text=True, timeout=2 * SOON)
     assert ended.stdout.splitlines() == ["ClientClosed held Unavailable", "Unavailable"], ended.stderr
@@ -155,7 +155,7 @@ def test_the_end_of_a_process_gives_everything_back(stage: Stage, client: sluice
         pytest.skip("embedded limits end with their process")
     stage.create({"gpu": 1})
     subprocess.run([sys.executable, "-c", PROGRAM, stage.namespace, process], check=True, timeout=2 * SOON)
-    # Long before its lease has expired, which is a minute.
+    # The timeout is well below the one-minute lease.
     client.concurrency("gpu", timeout=10).acquire().release()
 
 
@@ -210,6 +210,6 @@ def test_an_interpreter_that_is_kept_for_longer_than_a_lease(stage: Stage, clien
         pytest.skip("embedded limits need no renewals")
     stage.create({"gpu": 1})
     with client.concurrency("gpu", lease=15) as slots:
-        # Keeps the GIL, as a bad extension does.
+        # Holds the GIL, like a misbehaving extension.
         ctypes.PyDLL(None).sleep(20)
         slots.check()

@@ -1,4 +1,4 @@
-"""Under gevent a wait blocks its greenlet alone, as `threading.Semaphore` does."""
+"""Tests that under gevent a wait blocks only its own greenlet, like `threading.Semaphore`."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def test_other_greenlets_run_while_one_waits(stage: Stage, what: str) -> None:
     if isinstance(stage, Cluster):
         stage.create({"gpu": 2, "api": "2/s"}, ("deploy",))
         namespace = [stage.namespace]
-    # gevent changes the whole process, so it has one of its own.
+    # gevent patches the whole process, so the test runs in a subprocess.
     command = [sys.executable, "-X", "faulthandler", "-W", "ignore", str(PROGRAM), what, *namespace]
     running = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
         printed, complaint = running.communicate(timeout=2 * SOON)
     except subprocess.TimeoutExpired:
-        # It says where each of its threads is.
+        # Makes faulthandler dump the stack of every thread.
         running.send_signal(signal.SIGABRT)
         printed, complaint = running.communicate()
     assert (running.returncode, printed) == (0, "ended\n"), complaint

@@ -1,4 +1,4 @@
-"""One lock object in several threads and tasks: each of them gives back what it has acquired itself."""
+"""Tests one lock object shared by several threads and tasks: each releases only its own acquisition."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_a_thread_that_lost_its_lock_does_not_free_the_next_ones(stage: Stage, c
     lock = client.lock("deploy", max_hold=1, lease=15)
     with ThreadPoolExecutor(1) as first, ThreadPoolExecutor(1) as second:
         assert first.submit(lock.acquire).result(SOON)
-        # The next one keeps it. It is free when the lease of the first one has expired.
+        # The next holder retains the lock, which becomes free when the first holder's lease expires.
         lock._request = client.concurrency(lock="deploy")
         assert second.submit(lock.acquire).result(2 * SOON)
         with pytest.raises(sluice.SlotsLost, match="MaxHold"):
@@ -41,7 +41,7 @@ def test_a_task_that_lost_its_lock_does_not_free_the_next_ones() -> None:
 
         losing = asyncio.create_task(first())
         await asyncio.sleep(0)
-        # The next one keeps it.
+        # The next holder retains the lock.
         lock._request = sluice.concurrency(lock="deploy")
         assert await lock.aacquire()
         was_lost.set()

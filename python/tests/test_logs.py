@@ -1,4 +1,4 @@
-"""What the SDK logs arrives in `logging`, at the level that is set there."""
+"""Tests that SDK logs reach `logging` and respect the level configured there."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from conftest import SOON, Stage
 
 
 def wait_for(caplog: pytest.LogCaptureFixture, pattern: str) -> logging.LogRecord:
-    """The first record that matches: some come from a thread of their own."""
+    """Waits for the first matching record, since some are emitted from a background thread."""
     end = time.monotonic() + SOON
     while True:
         for record in caplog.records:
@@ -33,7 +33,7 @@ def test_acquired_and_released(caplog: pytest.LogCaptureFixture) -> None:
         assert caplog.messages == []
         caplog.set_level(logging.INFO, "sluice")
         with sluice.concurrency("gpu", 2):
-            # The thread that acquires hands it over itself.
+            # The acquiring thread emits this record synchronously.
             record = caplog.records[0]
             assert record.getMessage().startswith("acquired gpu=2 (")
             assert (record.name, record.levelname) == ("sluice", "INFO")

@@ -80,7 +80,7 @@ def by_stack(target: Any) -> Hold:
 
 
 def by_enter(target: Any) -> Hold:
-    # A direct `__exit__` cannot say which acquisition it means, so the value is not checked.
+    # A direct `__exit__` cannot identify its acquisition, so the value is not checked.
     target.__enter__()
     return Hold(lambda: target.__exit__(None, None, None))
 
@@ -214,7 +214,7 @@ class Machine(RuleBasedStateMachine):
             self.holders_match(extra=1)
             _ = signal.SIGUSR1 in TRIPWIRE
 
-        # `threading.Semaphore.__exit__` is written in Python and can be interrupted, so the model takes no part.
+        # `threading.Semaphore.__exit__` is written in Python and can be interrupted, so the model is skipped.
         with pytest.raises(Interrupted):
             if is_decorated:
                 decorate(self.real, body)()
@@ -275,13 +275,13 @@ def test_locks_and_limits_match_their_models() -> None:
         stateful_step_count=20,
         deadline=None,
         database=None,
-        # The phase `explain` traces lines, which lets a signal handler run just before `__exit__`.
+        # The `explain` phase traces lines, which lets a signal handler run just before `__exit__`.
         phases=[Phase.generate, Phase.shrink],
         suppress_health_check=list(HealthCheck),
     )
     # Keeps `gc.collect()` fast: it then examines only the objects that the test creates.
     gc.freeze()
-    # Hypothesis has a callback for collections, which would swallow the exception of a pending signal.
+    # Hypothesis registers a GC callback, which would swallow the exception from a pending signal.
     gc.disable()
     try:
         run_state_machine_as_test(seed(int(os.environ.get("SLUICE_SEED", "1")))(Machine), settings=options)

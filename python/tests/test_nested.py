@@ -1,4 +1,4 @@
-"""A caller that waits for what it holds itself is warned, at its own line."""
+"""Tests self-deadlock detection: waiting for slots that the caller already holds warns at the call site."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_lock_that_is_shared_is_no_wait_for_oneself() -> None:
             pass
 
 
-# As in a notebook, where a cell runs again. The threads of IPython are daemons.
+# Simulates re-running a notebook cell. IPython's threads are daemon threads.
 TWICE = """
 import sluice, sys, threading, warnings
 ends = threading.Event()
@@ -74,7 +74,7 @@ def test_acquiring_twice(beside: str) -> None:
         "this waits for limit gpu, and this thread has acquired 1 of 1 slots already: release() that first",
         "this waits for lock deploy, and this thread has acquired it already: release() that first",
     ]
-    # Another thread may give back what this one has acquired.
+    # A non-daemon thread could still release this thread's slots.
     assert list(filter(None, told)) == (own if beside == "daemon" else [])
 
 

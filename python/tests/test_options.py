@@ -15,7 +15,7 @@ import pytest
 import sluice
 from conftest import SOON, Stage, until
 
-# These tests pass what a type checker would reject.
+# These tests pass arguments that a type checker would reject.
 api: Any = sluice
 
 

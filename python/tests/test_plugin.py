@@ -1,4 +1,4 @@
-"""The fixture that the package brings for its users' tests."""
+"""Tests the pytest fixture that the package provides to its users."""
 
 from __future__ import annotations
 
@@ -59,12 +59,12 @@ def test_a_test_without_the_fixture_fails_if_the_suite_says_so(tmp_path: Path, a
     (tmp_path / "test_suite.py").write_text(SUITE)
     (tmp_path / "pytest.ini").write_text("" if allowed else "[pytest]\nsluice_cluster = false\n")
     command = [sys.executable, "-m", "pytest", "-p", "sluice.pytest_plugin", "-p", "no:cacheprovider", "-q", "-rA"]
-    # There is no cluster, and reaching for one is an error of its own.
+    # There is no cluster, and trying to connect to one raises a distinct error.
     environment = {**os.environ, "KUBECONFIG": "/nonexistent"}
     ended = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=2 * SOON)
     told = [line.partition(" - ")[0] for line in ended.stdout.splitlines() if line.startswith(("PASSED", "FAILED"))]
     refused = "this would take slots of a cluster: name the fixture sluice_limits"
-    # The summary repeats each error, cut to the terminal's width, and whole where `CI` is set.
+    # The summary repeats each error, truncated to the terminal width unless `CI` is set.
     failures, _, _ = ended.stdout.partition("short test summary info")
     assert failures.count(f"Failed: {refused}") == (0 if allowed else 2), ended.stdout
     assert "PASSED test_suite.py::test_with" in told

@@ -1,4 +1,4 @@
-"""Processes that are forked from one that has used the client: each is a holder of its own, and goes on to work."""
+"""Tests processes forked after the client was used: each is a separate holder and works normally."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ANSWERS = 12
 
 @pytest.fixture
 def cluster(stage: Stage) -> Cluster:
-    """One slot and one lock, which forked children can share only there."""
+    """One slot and one lock on a cluster, the only backend that forked children can share."""
     if not isinstance(stage, Cluster):
         pytest.skip("embedded limits are one process's")
     stage.create({"gpu": 1}, ("deploy",))
@@ -51,7 +51,7 @@ def test_children_take_turns(cluster: Cluster, tmp_path: Path, how: str, before:
 
 @contextmanager
 def server(cluster: Cluster, path: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A program that runs until the block ends, and then has to end well."""
+    """Runs a server for the duration of the block, then checks that it exits cleanly."""
     arguments = [sys.executable, "-m", *command]
     with subprocess.Popen(arguments, env=environment(cluster, path / "marks"), cwd=path) as running:
         try:

@@ -1,4 +1,4 @@
-"""The drop-in, in flows, tasks, transactions and cache policies of a real Prefect."""
+"""Tests the drop-in replacement in real Prefect flows, tasks, transactions and cache policies."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def _server() -> Iterator[None]:
 
 @pytest.fixture
 def events(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, dict[str, str]]]:
-    """What was told to Prefect."""
+    """Captures the events emitted to Prefect."""
     told: list[tuple[str, dict[str, str]]] = []
     monkeypatch.setattr(_common, "emit_event", lambda event, resource, **_: told.append((event, resource)))
     return told
@@ -140,7 +140,7 @@ def test_a_task_run_holds_a_slot_of_each_tag(sluice_limits: SetLimits) -> None:
 def test_a_signal_at_the_end_of_a_block_releases(sluice_limits: SetLimits) -> None:
     client = sluice_limits({"gpu": 1, "tag:etl": 1})
     for key, block in (("gpu", sync.concurrency("gpu")), ("tag:etl", v1_sync.concurrency("etl", uuid.uuid4()))):
-        # Prefect retains the exception, and so the frames that it has passed through.
+        # Prefect retains the exception, and therefore the frames in its traceback.
         with pytest.raises(Interrupted) as retained, block:
             _ = signal.SIGUSR1 in TRIPWIRE
         until(client, key, 0, 0)
@@ -160,7 +160,7 @@ def test_a_collected_block_warns(sluice_limits: SetLimits) -> None:
 
     with warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always")
-        # A generator that is closed ends its block normally.
+        # Closing a generator exits its block normally.
         next(rows())
         sync.concurrency("gpu", strict=True).__enter__()
         asyncio.run(enter_and_drop())
@@ -229,7 +229,7 @@ def test_a_cached_task_runs_once(sluice_limits: SetLimits) -> None:
         lock_manager=SluiceLockManager(), isolation_level=IsolationLevel.SERIALIZABLE
     )
     runs = []
-    # No earlier run has a result for it.
+    # A unique input, so that no earlier run has a cached result.
     new = uuid.uuid4().int
 
     @task(cache_policy=policy, persist_result=True)

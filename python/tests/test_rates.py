@@ -1,4 +1,4 @@
-"""Rates whose use is known afterwards, embedded limits by the minute, and the programs in `docs/rates.md`."""
+"""Tests usage reported after the fact, embedded per-minute limits, and the examples in `docs/rates.md`."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from test_forks import in_a_child
 
 PAGE = Path(__file__).parents[2] / "docs/rates.md"
 NEVER = {"slots": 1, "perSeconds": 3600}
-"""One slot comes back in the time of any test."""
+"""A rate so slow that at most one slot refills during a test."""
 
 
 def test_the_next_request_settles_what_was_spent(stage: Stage, client: sluice.Client) -> None:
     stage.create({"llm": {"slots": 10, "decay": NEVER}, "calls": {"slots": 10, "decay": NEVER}})
-    # Before there is a connection, too.
+    # This also works before the client has connected.
     sluice.spent("llm", 1)
     sluice.rate_limit("llm", 2)
 
@@ -40,7 +40,7 @@ def test_the_next_request_settles_what_was_spent(stage: Stage, client: sluice.Cl
             await waiting
 
     asyncio.run(main())
-    # Neither has taken anything, so three are used, and four are owed.
+    # Neither call consumed anything, so three slots are used and four are owed.
     sluice.rate_limit("llm", 3, timeout=SOON)
     with pytest.raises(sluice.NotFree):
         sluice.rate_limit("llm", wait=False)
@@ -58,7 +58,7 @@ def test_a_child_owes_nothing(stage: Stage, client: sluice.Client) -> None:
         client.close()
 
     in_a_child(child)
-    # This process still does.
+    # The parent still owes the slots.
     with pytest.raises(sluice.AcquireTimeout, match="llm=9 "):
         sluice.rate_limit("llm", timeout=0.5)
     sluice.spent("llm", -1)
@@ -89,7 +89,7 @@ def test_a_minute_never_has_more(text: str) -> None:
         one, other = client.worker("one"), client.worker("other")
         takes = (("llm", sluice.rate_limit), ("customer", one.rate_limit), ("customer", other.rate_limit))
         for name, take in takes:
-            # All at once if the limit was not used, and then nothing.
+            # An unused limit allows the full amount in one burst, and then nothing.
             take(name, 500, timeout=SOON)
             with pytest.raises(sluice.NotFree):
                 take(name, wait=False)
@@ -105,23 +105,23 @@ def test_a_minute_has_no_room_for_all_after_one() -> None:
                 sluice.rate_limit(name, slots, wait=False)
         with pytest.raises(sluice.AcquireTimeout, match="last minute"):
             sluice.rate_limit("llm", 5, timeout=0.2)
-        # A rate that is no text has its former meaning.
+        # A rate that is not given as a string keeps its original semantics.
         for _ in range(5):
             sluice.rate_limit("other", wait=False)
-        # So has a limit that is changed.
+        # So does a limit that is redefined.
         client.define({"llm": sluice.Rate(5, per=60)})
         with pytest.raises(sluice.Denied):
             sluice.rate_limit("llm", 6)
 
 
 class Provider(BaseHTTPRequestHandler):
-    """Refuses each first request, and then answers as two providers do."""
+    """A mock API that rejects each first request, then responds in the formats of two providers."""
 
     protocol_version = "HTTP/1.1"
     refused: set[str]
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Says nothing."""
+        """Suppresses request logging."""
 
     def do_POST(self) -> None:
         asked = json.loads(self.rfile.read(int(self.headers["content-length"])))
@@ -153,7 +153,7 @@ class Provider(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def programs(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[dict[str, Any]]]:
-    """What the programs of the page define, with a provider on this machine."""
+    """The globals defined by each documentation example, run against a local mock provider."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), type("Fresh", (Provider,), {"refused": set()}))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     here = f"http://127.0.0.1:{server.server_port}"
@@ -190,5 +190,5 @@ def test_the_programs_of_the_page(programs: list[dict[str, Any]]) -> None:
         for_anthropic["model"].close()
         sluice.rate_limit({"llm-input": 1, "llm-output": 101})
         back = {kind: limit.coming_back for kind in kinds if (limit := client.look(kind))}
-    # The guess and the rest of it, a refusal, and one for the request that has settled them.
+    # The estimate plus the remaining usage, the penalty for a rejection, and one for the settling request.
     assert back == {"llm-calls": 1, "llm-tokens": 1843 + 5000 + 1, "llm-input": 801, "llm-output": 201}

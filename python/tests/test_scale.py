@@ -1,4 +1,4 @@
-"""Waiting asyncio tasks cost memory and time in proportion to their number."""
+"""Tests that memory and time grow linearly with the number of waiting asyncio tasks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PROGRAM = Path(__file__).parent / "programs/crowd.py"
 
 
 def cost(tasks: int) -> tuple[float, float]:
-    """Returns the peak memory and the processor time of a process with this many waiting tasks."""
+    """Returns the peak memory and CPU time of a process with this many waiting tasks."""
     memory, seconds = subprocess.check_output([sys.executable, str(PROGRAM), str(tasks)], timeout=4 * SOON).split()
     return float(memory), float(seconds)
 
@@ -20,7 +20,7 @@ def cost(tasks: int) -> tuple[float, float]:
 def test_ten_times_the_tasks_cost_ten_times_as_much() -> None:
     (base, _), (few, few_seconds), (many, many_seconds) = cost(2), cost(1_000), cost(10_000)
     assert many <= 10 * few
-    # Without the interpreter's own memory. The margin is for tables that grow by doubling.
+    # Excludes the interpreter's baseline memory. The margin allows for tables that grow by doubling.
     assert many - base <= 15 * (few - base)
     # Quadratic time would give a factor of 100.
     assert many_seconds <= 30 * few_seconds

@@ -1,4 +1,4 @@
-"""Threads that wait: Ctrl-C, exceptions of other threads, and an interpreter that is kept for long."""
+"""Tests waiting threads under Ctrl-C, exceptions from other threads, and a long-held GIL."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from conftest import SOON, until
 
 @pytest.fixture
 def ctrl_c() -> Iterator[None]:
-    """Ctrl-C raises KeyboardInterrupt, even if a shell started the tests in the background, where it is ignored."""
+    """Makes Ctrl-C raise KeyboardInterrupt, even if a shell started the tests in the background with SIGINT ignored."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
@@ -67,7 +67,7 @@ for _ in range(20):
 time.sleep(0.1)
 print("ends")
 """
-    # At once, so that the processor is busy while they end.
+    # Runs them concurrently, so that the CPU is busy while they exit.
     with ThreadPoolExecutor(6) as threads:
         command = [sys.executable, "-c", program]
         run = functools.partial(subprocess.run, command, capture_output=True, text=True, timeout=SOON)

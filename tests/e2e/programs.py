@@ -1,4 +1,4 @@
-"""Containers whose programs acquire a slot themselves, without privileges and with a read-only root file system."""
+"""Containers whose processes acquire a slot directly, unprivileged and with a read-only root file system."""
 
 from images import TOOLS
 from kube import Json

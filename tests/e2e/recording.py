@@ -1,4 +1,4 @@
-"""Saves the pod statuses that real kubelets wrote to tests/kubelet, as fixtures for `cargo test`."""
+"""Saves pod statuses reported by real kubelets to tests/kubelet, as fixtures for `cargo test`."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Upgrade, rollback and uninstall while pods queue."""
+"""Upgrade, rollback and uninstall while pods are queued."""
 
 from installation import NAMESPACE
 from kube import run, wait_for

@@ -1,5 +1,5 @@
-//! The manifests of docs/changing-limits.md do what that page promises: a HorizontalPodAutoscaler or a CronJob changes the
-//! number of slots.
+//! Tests the manifests in docs/changing-limits.md, which resize a limit with a
+//! HorizontalPodAutoscaler or a CronJob.
 
 use kube::api::{Api, ApiResource, GroupVersionKind, Patch, PatchParams};
 use kube::core::DynamicObject;

@@ -1,21 +1,21 @@
-//! The Helm chart: what it renders, and releases of it on real control planes, with the real controller at work.
+//! Helm chart tests: rendered output, and releases on real control planes with the real controller.
 //!
-//! | module | what it shows |
+//! | module | covers |
 //! |---|---|
-//! | [`render`], [`gates`], [`rbac`], [`values`] | what the chart renders and refuses, without a cluster |
-//! | [`every_value`] | each value as null, empty and a number: valid manifests, or an error that names the value |
+//! | [`render`], [`gates`], [`rbac`], [`values`] | rendered output and rejected values, without a cluster |
+//! | [`every_value`] | each value set to null, empty and a number: valid manifests, or an error that names the value |
 //! | [`platforms`] | use as a subchart, label collisions, pod-level values, EKS and GKE |
-//! | [`install`] | `install.yaml`, the way without Helm |
+//! | [`install`] | installing without Helm, from `install.yaml` |
 //! | [`keys`] | the generated annotation key lists |
-//! | [`release`], [`uninstall`] | a release from its install to its end and back, without a controller |
-//! | [`served`] | [`stories`], [`claims`], [`programs`] and [`foreign`], with only the rights of the release; then an upgrade and an uninstall |
-//! | [`looking`] | `sluice ui` and `sluice top` beside it, which only read |
-//! | [`upgrade`] | from an earlier version to this one and back, with everything in use |
-//! | [`ungate`] | `sluice ungate-all`, as people run it |
+//! | [`release`], [`uninstall`] | install, uninstall and reinstall, without a controller |
+//! | [`served`] | [`scenarios`], [`claims`], [`programs`] and [`foreign`] with only the release's permissions, then upgrade and uninstall |
+//! | [`read_only`] | `sluice ui` and `sluice top` make no writes |
+//! | [`upgrade`] | upgrade from an earlier version and rollback, with every feature in use |
+//! | [`ungate`] | `sluice ungate-all` |
 //!
-//! The other modules are helpers: [`helm`] runs Helm, [`stage`] is a control plane for a release, and [`site`] is one with a
-//! running controller (a [`process`]) and an [`audit`] log. What the admission policies accept and refuse is tested in
-//! `policies`.
+//! The other modules are helpers: [`helm`] runs Helm, [`stage`] provides a control plane for a
+//! release, and [`site`] adds a running controller (a [`process`]) and an [`audit`] log. The
+//! admission policies are tested in `policies`.
 
 mod audit;
 mod claims;

@@ -1,8 +1,9 @@
-//! The CRDs on a real API server: every rule refuses what it must and accepts what it must, on the newest
-//! version and on the oldest supported one.
+//! Tests every CRD validation rule against a real API server, on the newest and the oldest
+//! supported version.
 //!
-//! The cases are two tables, `tests/cases/crd_rules.yaml` and `claim_rules.yaml`: each case is a short history of one
-//! object, of which the last step is judged. `every_rule_has_both_cases` keeps the tables complete.
+//! The tests are table-driven, from `tests/cases/crd_rules.yaml` and `claim_rules.yaml`. Each case
+//! is a short sequence of writes to one object, and the last write must be accepted or rejected.
+//! `every_rule_has_both_cases` checks that the tables are complete.
 
 mod claim;
 mod table;

@@ -1,5 +1,6 @@
-//! The documents are true: every test that `tests/failures.md` or `tests/prefect.md` names as a proof exists, every link
-//! leads to a document and a heading, and every reason and metric is explained.
+//! Documentation consistency checks: every test cited in `tests/failures.md` or `tests/prefect.md`
+//! exists, every link resolves to a document and heading, and every reason and metric is
+//! documented.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

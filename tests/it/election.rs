@@ -1,5 +1,7 @@
-//! Several controllers, of which one leads by a Lease: takeovers after a kill, a stop and a pause, a Lease that is deleted,
-//! and what `kubectl get lease` and client-go's electors see. All tests use the default times, because those are promised.
+//! Leader election tests: failover after the leader is killed, stopped or paused, Lease deletion,
+//! and compatibility with `kubectl get lease` and client-go's leader election.
+//!
+//! All tests use the default timings, because those are the documented guarantees.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,7 @@
-//! Lists of more objects than fit on a page: as a stream, and page by page on a server that has streams switched off. That a
-//! stream is asked for first is tested in `src/controller/lists.rs`.
+//! Tests listing more objects than fit on one page: streamed, and paginated when the server has
+//! streaming lists disabled.
+//!
+//! `src/controller/lists.rs` tests that streaming is attempted first.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kube::api::{Api, PostParams};

@@ -1,24 +1,26 @@
-//! Everything that is tested against a real control plane, in one binary, so that its tests share one.
+//! Integration tests against a real control plane. They form a single binary so that they can share
+//! the control plane.
 //!
-//! | module | what it shows |
+//! | module | covers |
 //! |---|---|
-//! | [`crds`] | the rules in the CRDs, on the newest and the oldest server |
+//! | [`crds`] | CRD validation rules, on the newest and the oldest server |
 //! | [`chart`], [`policies`] | the Helm chart and its admission policies |
-//! | [`release`] | the scripts that make a release |
-//! | [`cli`] | the command, as its users drive it |
-//! | [`scenarios`] | the controller, as its users drive it |
-//! | [`sdk`] | a program that takes slots, as its author writes it |
-//! | [`autoscaler`] | the HorizontalPodAutoscaler changes a limit |
-//! | [`election`] | several controllers that take turns |
-//! | [`faults`] | the controller while everything around it fails |
-//! | [`metrics`] | alerts and dashboard, on what a real controller exports |
-//! | [`listing`] | lists of many objects, on servers with and without streams |
-//! | [`recovery`] | what the runbook promises: restores, deleted limits and CRDs, quarantine |
+//! | [`release`] | the release scripts |
+//! | [`cli`] | the CLI, end to end |
+//! | [`scenarios`] | the controller, end to end |
+//! | [`sdk`] | the Rust SDK |
+//! | [`autoscaler`] | resizing a limit with a HorizontalPodAutoscaler |
+//! | [`election`] | leader election and failover |
+//! | [`faults`] | the controller under fault injection |
+//! | [`metrics`] | alerts and the dashboard, against a real controller's metrics |
+//! | [`listing`] | large lists, with and without streaming |
+//! | [`recovery`] | runbook procedures: restores, deleted limits and CRDs, quarantine |
 //!
-//! `scenarios`, `election`, `faults` and `recovery` run the real `sluice controller` as a process, through [`support`]. Each
-//! test has a controller of its own, which serves only the namespaces of the test. Each test ends with `World::finish`,
-//! which proves the invariants again from etcd's own history. Tests do not wait for a fixed time: they wait for a condition,
-//! with a deadline.
+//! `scenarios`, `election`, `faults` and `recovery` run the real `sluice controller` as a process,
+//! through [`support`]. Each test has a dedicated controller that serves only the test's
+//! namespaces, and finishes with `World::finish`, which independently verifies the invariants
+//! against the etcd history. Tests wait for conditions with a deadline instead of sleeping for a
+//! fixed time.
 #![cfg(test)]
 
 mod autoscaler;

@@ -1,5 +1,7 @@
-//! The alerts and the dashboard use what a real controller exports: `promtool` tests the alerts on such series, and a
-//! Prometheus that has scraped a controller answers every query of the dashboard.
+//! Tests the alerts and the dashboard against the metrics that a real controller exports.
+//!
+//! `promtool` tests the alerts on those series, and every dashboard query must return data from a
+//! Prometheus that has scraped a controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

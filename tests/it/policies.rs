@@ -1,13 +1,16 @@
-//! The chart's admission policies on a real API server: what they put on pods, what they let through, what they refuse.
+//! Tests the chart's admission policies on a real API server: how they mutate pods, and which
+//! requests they allow and deny.
 //!
-//! All tests share one control plane, because the policies apply to the whole cluster. [`plane`] installs the release and
-//! has clients for its users: `dev` and `eve`, who may do everything but bypass the policies, an `operator` who may bypass
-//! them too, the controller's account, and a kubelet. [`claims`] is about `SlotClaim`s. The cases of annotations are those
-//! of `tests/cases/annotations.yaml`, with which the parser is tested too.
+//! The policies are cluster-wide, so all tests share one control plane. [`plane`] installs the
+//! release and provides a client for each identity: `dev` and `eve`, who have every permission
+//! except `bypass`; an `operator`, who also has `bypass`; the controller's account; and a kubelet.
+//! [`claims`] covers `SlotClaim`s. The annotation cases come from `tests/cases/annotations.yaml`,
+//! which the parser tests also use.
 //!
-//! On clusters without mutating policies, a webhook does their work. The cases of what is gated and changed run twice: on
-//! the newest server, and on an older one that has the webhook ([`replicas`]). [`older`] is about failures of the webhook,
-//! and [`beta`] about clusters that serve the policies as `v1beta1`.
+//! On clusters without mutating policies, a webhook replaces them. The gating and mutation cases
+//! therefore run twice: on the newest server, and on an older one with the webhook ([`replicas`]).
+//! [`older`] covers webhook failures, and [`beta`] covers clusters that serve the policies as
+//! `v1beta1`.
 
 /// Makes two tests of each case: on the cluster with policies, and on the one with the webhook.
 macro_rules! by_policy_and_webhook {

@@ -1,7 +1,8 @@
-//! The core is pure: its package has no dependency at all.
+//! Architecture tests: the core is pure, and its package has no dependencies.
 //!
-//! Lints in `crates/core/src/lib.rs` deny clocks, randomness, IO and hash-ordered maps of the standard library itself. Its
-//! folders depend on each other in one direction, and keep their state to themselves.
+//! Lints in `crates/core/src/lib.rs` ban the standard library's clocks, randomness, I/O and
+//! hash-ordered maps. Dependencies between the core's modules are acyclic, and each module keeps
+//! its state private.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,5 +1,7 @@
-//! The scripts of `release/`, with a small file in place of the binary: what they make is complete, fits together and
-//! installs. They need Python 3. `release/binary` is not run here, because it builds for minutes.
+//! Tests that the scripts in `release/` produce complete, consistent and installable artifacts,
+//! using a stub binary.
+//!
+//! Requires Python 3. `release/binary` is not run here, because its build takes minutes.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
-//! Every type and trait that the SDK offers to programs has an example. The test reads the source, because rustdoc has no lint
-//! for this. That the examples compile and run is shown by the tests of the documentation.
+//! Checks that every type and trait in the SDK's public API has an example.
+//!
+//! The test reads the source, because rustdoc has no lint for this. Doctests verify that the
+//! examples compile and run.
 
 use std::collections::{BTreeMap, BTreeSet};
 

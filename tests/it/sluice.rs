@@ -1,4 +1,4 @@
-//! The `sluice` command, built for the tests.
+//! The `sluice` binary, built for the integration tests.
 
 use std::process::ExitCode;
 

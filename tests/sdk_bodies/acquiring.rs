@@ -1,4 +1,4 @@
-//! Tests of acquiring: order, tokens, refusals.
+//! Acquisition tests: ordering, fencing tokens and denials.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests of blocking code, inside and outside of runtimes, and of threads that compete.
+//! Tests of the blocking API, inside and outside an async runtime, and under thread contention.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};

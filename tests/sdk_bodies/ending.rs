@@ -1,4 +1,4 @@
-//! Tests of how holding ends: loss, detaching, bodies, scopes, closing.
+//! Tests of how a hold finishes: slot loss, detaching, closures, scopes and client shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! Tests of lock managers: they keep what Prefect's lock managers promise, without their errors.
+//! Lock manager tests: the guarantees of Prefect's lock managers hold, and their bugs are not
+//! reproduced.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Tests of the SDK as functions over a [`Stage`], so that the same bodies run inside one process (`tests/embedded.rs`)
-//! and against the real control plane (`tests/it/sdk/shared.rs`).
+//! SDK tests that are generic over a [`Stage`], so that they run both in-process
+//! (`tests/embedded.rs`) and against a real control plane (`tests/it/sdk/shared.rs`).
 
 mod acquiring;
 mod blocking;

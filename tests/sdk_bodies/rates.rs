@@ -1,4 +1,4 @@
-//! Tests of rates: slots that were taken come back with time, never immediately.
+//! Rate limit tests: consumed slots refill over time, never immediately.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-"""Children that are forked after their parent has used the client: python children.py NAMESPACE HOW BEFORE"""
+"""Forks children after the parent has used the client: python children.py NAMESPACE HOW BEFORE"""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ EACH = 3
 
 
 def job(_: int) -> None:
-    """What each child does several times."""
+    """The job that each child runs several times."""
     work("gpu")
     work("deploy")
 
 
 def forks() -> None:
-    """Forks by hand. A child that fails has another exit code than 0."""
+    """Forks with `os.fork`. A failing child exits with a non-zero code."""
     children = []
     for _ in range(CHILDREN):
         if (child := os.fork()) == 0:
@@ -39,13 +39,13 @@ def forks() -> None:
 
 
 def executor() -> None:
-    """The pool of `concurrent.futures`."""
+    """Forks with a `concurrent.futures` process pool."""
     with concurrent.futures.ProcessPoolExecutor(CHILDREN, multiprocessing.get_context("fork")) as pool:
         list(pool.map(job, range(CHILDREN * EACH)))
 
 
 def pool() -> None:
-    """The pool of `multiprocessing`, ended as the documents say."""
+    """Forks with a `multiprocessing` pool, and shuts it down as documented."""
     pool = multiprocessing.get_context("fork").Pool(CHILDREN)
     pool.map(job, range(CHILDREN * EACH), chunksize=1)
     pool.close()
@@ -53,12 +53,12 @@ def pool() -> None:
 
 
 def main(namespace: str, how: str, before: str) -> None:
-    """Uses the client, or nothing, and then the children do."""
+    """Optionally uses the client in the parent, then runs the children."""
     sluice.use(sluice.Client(namespace=namespace, lease=15, timeout=60))
     if before == "look":
         sluice.look("gpu")
     elif before == "hold":
-        for _ in range(3):  # from the second one on the client keeps the slot for a moment
+        for _ in range(3):  # from the second acquisition on, the client briefly pools the claim
             job(0)
     {"forks": forks, "executor": executor, "pool": pool}[how]()
 

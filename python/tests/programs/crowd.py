@@ -1,4 +1,4 @@
-"""Prints the peak memory and the processor time of COUNT waiting tasks: python crowd.py COUNT"""
+"""Prints the peak memory and CPU time of COUNT waiting tasks: python crowd.py COUNT"""
 
 from __future__ import annotations
 

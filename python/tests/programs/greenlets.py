@@ -1,6 +1,6 @@
-"""Greenlets that wait for slots while others of the same thread hold them: python greenlets.py WHAT [NAMESPACE]
+"""Greenlets that wait for slots held by others on the same thread: python greenlets.py WHAT [NAMESPACE]
 
-A thread that waits in place of a greenlet never goes on, because nothing here has a timeout.
+Nothing here has a timeout, so a wait that blocks the thread instead of the greenlet deadlocks.
 """
 
 # ruff: noqa: E402 - all else is imported after gevent has changed it.
@@ -30,7 +30,7 @@ now = most = done = 0
 
 
 def inside() -> None:
-    """Counts how many are here at once, while others run."""
+    """Tracks the number of concurrent callers while yielding to other greenlets."""
     global now, most, done
     now += 1
     most = max(most, now)
@@ -40,12 +40,12 @@ def inside() -> None:
 
 
 def run(function: Callable[[], None]) -> None:
-    """Runs it in many greenlets at once."""
+    """Runs `function` concurrently in many greenlets."""
     gevent.joinall([gevent.spawn(function) for _ in range(COUNT)], raise_error=True)
 
 
 def blocks() -> None:
-    """The block, the call and the decorator."""
+    """Tests the `with` block, the direct call and the decorator."""
 
     def block() -> None:
         with GPU:
@@ -69,7 +69,7 @@ def blocks() -> None:
 
 
 def locks() -> None:
-    """Locks, also one that several greenlets share."""
+    """Tests locks, including one shared by several greenlets."""
     lock = sluice.lock("deploy")
 
     def block() -> None:
@@ -117,7 +117,7 @@ def handoffs() -> None:
 
 
 def rates() -> None:
-    """A rate lets others run until its slots come back."""
+    """Waiting for a rate limit to refill lets other greenlets run."""
     ticks = 0
 
     def tick() -> None:
@@ -133,7 +133,7 @@ def rates() -> None:
 
 
 def ends() -> None:
-    """What ends a greenlet ends its wait, and leaves nothing."""
+    """Terminating a greenlet cancels its wait without leaking anything."""
     with sluice.concurrency("gpu", 2):
         killed = gevent.spawn(GPU.acquire)
         gevent.sleep(0.1)
@@ -152,7 +152,7 @@ def ends() -> None:
 
 
 def threads() -> None:
-    """Real threads wait beside the greenlets."""
+    """Native threads wait alongside the greenlets."""
 
     def call() -> None:
         slots = gevent.get_hub().threadpool.apply(GPU.acquire)
@@ -165,7 +165,7 @@ def threads() -> None:
 
 
 def forks() -> None:
-    """A forked child takes nothing of what wakes the greenlets of its parent."""
+    """A forked child does not consume the wakeups for its parent's greenlets."""
     with sluice.concurrency("gpu", 2):
         waiting = [gevent.spawn(GPU.acquire) for _ in range(2)]
         gevent.sleep(0.1)
@@ -181,12 +181,12 @@ def forks() -> None:
 
 
 def main(what: str, namespace: str = "") -> None:
-    """Runs one of them."""
+    """Runs the case named `what`."""
     limits: dict[str, Spec] = {"gpu": 2, "api": "2/s"}
     client = sluice.Client(namespace=namespace, lease=15) if namespace else sluice.embedded(limits, ["deploy"])
     with client:
         globals()[what]()
-    # Under gevent, threads can hang that import a module at the same time.
+    # Under gevent, threads that import a module concurrently can deadlock.
     later = {name for name in sys.modules if name.startswith("sluice")} - IMPORTED
     assert not later, later
     print("ended")

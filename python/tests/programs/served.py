@@ -1,4 +1,4 @@
-"""An application for gunicorn, which looks at a limit before its workers are forked."""
+"""A gunicorn application that queries a limit before its workers are forked."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ sluice.look("gpu")
 
 
 def app(_: dict[str, object], start: Callable[[str, list[tuple[str, str]]], object]) -> Iterable[bytes]:
-    """Answers once it has worked."""
+    """Holds a slot, then responds."""
     work("gpu")
     start("200 OK", [("Content-Type", "text/plain")])
     return [b"worked"]

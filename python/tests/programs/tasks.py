@@ -1,4 +1,4 @@
-"""Tasks of Celery, as docs/python.md has them. The broker is a folder, and the worker sends the tasks to itself."""
+"""The Celery tasks from docs/python.md. The broker is a directory, and the worker enqueues its own tasks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ JOBS = 12
 
 
 class Whole(filesystem.Channel):
-    """Renames what it has written: a worker that finds half a message ends."""
+    """Writes messages atomically by renaming, because a worker exits if it reads a partial message."""
 
     def _put(self, queue: str, payload: dict[str, Any], **_: Any) -> None:  # type: ignore[override]
         part = Path(f"{uuid.uuid4()}.part")
@@ -36,7 +36,7 @@ app.conf.broker_transport_options = {"data_folder_in": ".", "data_folder_out": "
 
 @app.task(bind=True, max_retries=None)
 def job(self: Any) -> None:
-    """Comes again later if the slot is taken."""
+    """Retries later if the slot is in use."""
     try:
         work("gpu", wait=False)
     except sluice.NotFree:
@@ -45,12 +45,12 @@ def job(self: Any) -> None:
 
 @worker_ready.connect
 def send(**_: Any) -> None:
-    """Sends all of them."""
+    """Enqueues all jobs."""
     for _number in range(JOBS):
         job.delay()
 
 
 @worker_process_shutdown.connect
 def close(**_: Any) -> None:
-    """The children of the prefork pool end by `os._exit`."""
+    """Closes the client explicitly, because prefork pool children exit through `os._exit`."""
     sluice.client().close()

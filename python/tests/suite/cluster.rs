@@ -1,4 +1,4 @@
-//! A control plane with the controller, for tests that take their slots from a cluster.
+//! A control plane with a running controller, for tests that acquire slots from a cluster.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,18 +8,18 @@ use tokio::sync::watch;
 
 use crate::environment::{PACKAGE, run};
 
-/// How long the server may take to serve new kinds. It takes about a second.
+/// The timeout for the server to start serving new CRDs, which normally takes about a second.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A control plane that serves limits. Dropping it ends everything.
+/// A control plane and its controller. Both stop on drop.
 pub(crate) struct Cluster {
     plane: ControlPlane,
-    /// The controller ends when this goes.
+    /// Dropping this sender stops the controller.
     _stop: watch::Sender<bool>,
 }
 
 impl Cluster {
-    /// Starts one.
+    /// Starts the control plane and the controller.
     pub(crate) async fn start() -> Self {
         let options = Options::default().without_scheduler();
         let plane = ControlPlane::start(options.without_controller_manager());
@@ -48,13 +48,13 @@ impl Cluster {
         Self { plane, _stop: stop }
     }
 
-    /// What a program needs to know of it.
+    /// Returns the environment variables that a test process needs to use this cluster.
     pub(crate) fn variables(&self) -> [(&'static str, PathBuf); 3] {
         let kubectl = self.plane.kubectl(&[]).unwrap();
         [
             ("KUBECONFIG", self.plane.kubeconfig()),
             ("SLUICE_KUBECTL", kubectl.get_program().into()),
-            // kubectl ends before its memory matters.
+            // kubectl is too short-lived to need garbage collection.
             ("GOGC", "off".into()),
         ]
     }

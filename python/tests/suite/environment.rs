@@ -1,11 +1,11 @@
-//! Environments of Python below `target/`, and the package in them as it was just built: no maturin is needed.
+//! Python virtual environments under `target/`, using the freshly built package without maturin.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-/// Interpreters that are looked for, after `PYTHON`.
+/// The interpreters to try after `PYTHON`.
 const INTERPRETERS: [&str; 6] = [
     "python3",
     "python3.15",
@@ -14,13 +14,13 @@ const INTERPRETERS: [&str; 6] = [
     "python3.12",
     "python3.11",
 ];
-/// What a suitable one says.
+/// A script that succeeds only on a suitable interpreter.
 const SUITS: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))";
 
-/// The folder of the package.
+/// The package directory.
 pub(crate) const PACKAGE: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Where all of this is made. One process at a time has it, until it ends.
+/// The working directory, locked by one process at a time until that process exits.
 static FOLDER: LazyLock<(PathBuf, fs::File)> = LazyLock::new(|| {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("python");
     fs::create_dir_all(&folder).unwrap();
@@ -29,7 +29,7 @@ static FOLDER: LazyLock<(PathBuf, fs::File)> = LazyLock::new(|| {
     (folder, lock)
 });
 
-/// A Python that is new enough and can make environments.
+/// An interpreter that is recent enough and can create virtual environments.
 static INTERPRETER: LazyLock<String> = LazyLock::new(|| {
     let named = std::env::var("PYTHON").ok();
     let mut all = named.into_iter().chain(INTERPRETERS.map(str::to_owned));
@@ -45,12 +45,13 @@ static INTERPRETER: LazyLock<String> = LazyLock::new(|| {
     })
 });
 
-/// The folder from which `sluice` is imported: its Python files, and the library that Cargo has just built.
+/// The directory from which `sluice` is imported: its Python files and the library that Cargo has
+/// just built.
 pub(crate) static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     let site = FOLDER.0.join("site");
     let _ = fs::remove_dir_all(&site);
     copy(&Path::new(PACKAGE).join("sluice"), &site.join("sluice"));
-    // `cargo test` leaves the library beside its tests, and nowhere else.
+    // `cargo test` puts the library only next to the test binaries.
     let tests = std::env::current_exe().unwrap();
     let built = tests.with_file_name(format!(
         "{}_sluice{}",
@@ -74,10 +75,12 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Held while an environment is made: tests of one process run side by side, and share it.
+/// Serializes environment creation, because the tests in a process run concurrently and share
+/// environments.
 static MAKING: Mutex<()> = Mutex::new(());
 
-/// Gives the `bin` folder of an environment with these requirements. It is made once, and anew when they change.
+/// Returns the `bin` directory of an environment with these requirements. The environment is
+/// cached, and rebuilt when they change.
 pub(crate) fn environment(requirements: &str) -> PathBuf {
     let _making = MAKING.lock().unwrap_or_else(PoisonError::into_inner);
     let wanted = Path::new(PACKAGE).join("tests").join(requirements);
@@ -105,7 +108,7 @@ pub(crate) fn environment(requirements: &str) -> PathBuf {
     bin
 }
 
-/// Runs a program to its end, which has to be a good one.
+/// Runs a command to completion and asserts that it succeeded.
 pub(crate) fn run(command: &mut Command) -> Output {
     let output = command
         .output()

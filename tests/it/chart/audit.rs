@@ -1,6 +1,7 @@
-//! The API server's own word on what the accounts of a release asked for: its audit log.
+//! Reads the requests made by a release's accounts from the API server's audit log.
 //!
-//! Two things are read from it: that nothing was forbidden, and that no right was granted that is not used.
+//! Tests use the log to check that no request was forbidden and that every granted permission is
+//! used.
 
 use std::collections::BTreeSet;
 

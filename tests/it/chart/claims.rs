@@ -1,4 +1,5 @@
-//! The story of claims beside those of pods: processes that write a claim and nothing else, in one queue with a pod.
+//! Claim scenario for an installed release: clients that write only claims share a queue with a
+//! pod.
 
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! Policies of other teams, beside a whole release: they mark what the controller writes, and the pods and Jobs start all the
-//! same.
+//! Tests that pods and Jobs still start when third-party admission policies mutate the controller's
+//! writes.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PatchParams};

@@ -1,4 +1,5 @@
-//! What gates pods in a rendered chart: the policies that the server has, or the webhook.
+//! Tests which mechanism the rendered chart uses to gate pods: the policies that the server
+//! supports, or the webhook.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Helm for tests: the real program, on this repository's chart, with nothing of the user's own configuration.
+//! Runs the real Helm binary on this repository's chart, isolated from the user's configuration.
 //!
 //! ```ignore
 //! let helm = Helm::on(&plane).await;

@@ -1,5 +1,5 @@
-//! `install.yaml` and the file for older servers, for people without Helm: they are what the chart installs, and `kubectl
-//! apply` is all it takes.
+//! Tests that `install.yaml` and its variant for older servers match the chart and install with
+//! `kubectl apply` alone.
 
 use std::process::Command;
 

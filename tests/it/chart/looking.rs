@@ -1,5 +1,5 @@
-//! `sluice ui` and `sluice top` only read, also for users who may do anything. The API server says so: its audit log has every
-//! request.
+//! Uses the API server's audit log to verify that `sluice ui` and `sluice top` are read-only, even
+//! for administrators.
 
 use std::io::{Read, Write as _};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! The chart inside a platform: as a subchart, with the platform's labels and pod settings, and on EKS and GKE.
+//! Tests platform integration: use as a subchart, platform labels and pod settings, EKS and GKE.
 
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
-//! Programs of the release as processes: this build's binary, run as a kubelet would run it for a pod of the release,
-//! with the pod's own arguments, environment and ServiceAccount, and nothing else.
+//! Runs a release's containers as local processes, using this build's binary with only the pod's
+//! arguments, environment and ServiceAccount.
 //!
-//! Fake nodes run no containers. Only two things are not as in a cluster: a kubeconfig with the account's token takes
-//! the place of the mounted one, and ports are free ones of the loopback interface.
+//! Fake nodes do not run containers. There are two differences from a real cluster: a kubeconfig
+//! with the account's token replaces the mounted token, and the process listens on free loopback
+//! ports.
 
 use std::fs::File;
 use std::net::SocketAddr;

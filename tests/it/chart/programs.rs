@@ -1,5 +1,5 @@
-//! The story of a program in a pod, beside those of pods: with the token that is mounted there, it holds for as long as
-//! that pod lives, and no other process can say so of it.
+//! Pod-bound claim scenario: a client that uses its pod's mounted token holds slots for the pod's
+//! lifetime, and no other process can bind a claim to that pod.
 
 use std::time::Duration;
 

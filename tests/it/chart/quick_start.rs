@@ -1,6 +1,8 @@
-//! The README and the quick start, typed as they stand: each command succeeds, and does what the text says at that moment.
+//! Runs the commands in the README and the quick start verbatim, and checks that each succeeds and
+//! behaves as documented.
 //!
-//! Left out are the lines for what a test has already (kind, Docker, Helm), and `sluice top`, which needs a terminal.
+//! Skips the setup that the test environment already provides (kind, Docker, Helm), and
+//! `sluice top`, which needs a terminal.
 
 use super::stories::Space;
 use crate::support::{PodFacts as _, Shell, commands};

@@ -1,4 +1,5 @@
-//! Rights: the controller has exactly those listed here, and no role has a wildcard or may write a status.
+//! RBAC tests: the controller has exactly the permissions listed here, no role uses a wildcard, and
+//! no user role can write a status.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,7 @@
-//! A release on a real control plane, from its install to its end: what was there before goes on, an upgrade to the
-//! same thing changes nothing, people get their roles, grants get their lane. Its end is in [`super::uninstall`].
+//! Tests the lifecycle of a release on a real control plane.
+//!
+//! Existing workloads are unaffected, an identical upgrade is a no-op, users get their roles, and
+//! grants use a dedicated FlowSchema. [`super::uninstall`] covers the uninstall.
 
 use http::Request;
 use k8s_openapi::api::core::v1::Pod;

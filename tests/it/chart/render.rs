@@ -1,4 +1,5 @@
-//! What the chart renders, without a cluster: it lints, its CRDs are those of `crds/`, its values do what they say.
+//! Tests the rendered chart without a cluster: it passes lint, its CRDs match `crds/`, and its
+//! values take effect.
 
 use std::collections::BTreeSet;
 

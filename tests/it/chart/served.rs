@@ -1,5 +1,8 @@
-//! A release that serves: its controller, with the ServiceAccount of the release and nothing else, does all that it is
-//! for and is refused nothing. Then it is upgraded while pods hold and wait, and uninstalled while people go on.
+//! End-to-end test of a running release.
+//!
+//! The controller must perform all its functions with only the release's ServiceAccount, and no
+//! request may be denied. The release is then upgraded while pods are holding and waiting, and
+//! uninstalled while users keep creating pods.
 
 use std::convert::Infallible;
 use std::ops::Deref;

@@ -1,7 +1,9 @@
-//! A release with its controller at work: on a control plane of its own, beside people's namespaces.
+//! Test fixture: a release with a running controller and user namespaces, on a dedicated control
+//! plane.
 //!
-//! The controller is a process with the ServiceAccount of the release; the pod of the Deployment, which a fake node only
-//! pretends to run, says how it is started, and when it is stopped and started anew.
+//! The controller is a local process that uses the release's ServiceAccount. The Deployment's pod,
+//! which a fake node only simulates, determines how the process is started and when it is stopped
+//! or restarted.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Pod};

@@ -1,4 +1,4 @@
-//! A control plane with a node and Helm, and what tests of releases ask of it.
+//! Test fixture for releases: a control plane with one node, Helm, and common queries.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;

@@ -1,5 +1,7 @@
-//! The main scenarios, each in a namespace of its own and all at once, by people who write annotations and nothing else:
-//! gate and label come from the release's admission, slots from its controller. Nothing here knows how either runs.
+//! The main user scenarios, run concurrently in separate namespaces.
+//!
+//! Users write only annotations: the release's admission adds the gate and label, and its
+//! controller grants the slots. The scenarios do not depend on how either is deployed.
 
 use std::ops::Deref;
 

@@ -1,5 +1,5 @@
-//! `sluice ungate-all` in the hands of people: beside a release, where the guards decide who may, and after one that left
-//! its pods waiting.
+//! Tests `sluice ungate-all` with a release installed, where the guard policies decide who can run
+//! it, and after an uninstall that left pods gated.
 
 use kube::ResourceExt as _;
 use serde_json::json;

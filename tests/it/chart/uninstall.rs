@@ -1,4 +1,5 @@
-//! The end of a release: no pod is left behind a gate that is never opened, limits stay, and it can come back.
+//! Uninstall tests: no pod stays gated forever, limits are retained, and the release can be
+//! reinstalled.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;

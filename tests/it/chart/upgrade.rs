@@ -1,8 +1,11 @@
-//! An upgrade from an earlier version and a rollback to it, with everything in use and with controllers of both versions at
-//! once: nothing is granted twice, every limit goes on granting, and the commands of both versions show the same holders.
+//! Tests upgrade from an earlier version and rollback, with every feature in use and both
+//! controller versions running concurrently.
 //!
-//! `tests/testenv/rollback` builds that version and runs this. It can also write down what that version stored
-//! (`tests/earlier`), for the tests that need no control plane.
+//! No slot may be granted twice, every limit must keep granting, and both CLI versions must report
+//! the same holders.
+//!
+//! `tests/testenv/rollback` builds the earlier version and runs this test. It can also record the
+//! objects stored by that version in `tests/earlier`, for tests that need no control plane.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The chart's values: what its schema refuses, and names that are deprecated and work.
+//! Tests the chart's values: schema validation, and deprecated names that must keep working.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! `sluice acquire`, `sluice release --claim` and `sluice rate-limit`, in scripts.
+//! Tests `sluice acquire`, `sluice release --claim` and `sluice rate-limit` in shell scripts.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Stdio};

@@ -1,5 +1,7 @@
-//! A command under `sluice run` behaves as it does alone. Each situation in `alike/situations.sh` is tried both ways, and
-//! has to give the same output, exit codes, signals, terminal and remaining processes.
+//! Differential test: a command behaves the same with and without `sluice run`.
+//!
+//! Each case in `transparency/situations.sh` runs both ways, and must produce the same output, exit
+//! codes, signals, terminal state and leftover processes.
 
 use std::process::{Command, Stdio};
 

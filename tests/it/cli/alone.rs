@@ -1,4 +1,5 @@
-//! What the commands say while no controller is at work: limits and pods still have the last state that one wrote.
+//! Tests CLI output when no controller is running, so limits and pods still carry the last state
+//! that was written.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,9 @@
-//! A command that runs as another user, as with `sudo`: `sluice` cannot stop it, and has to say so.
+//! Tests a command that runs as another user, as with `sudo`: `sluice` cannot stop the command, and
+//! must report that.
 //!
-//! As root, `sluice` drops the capability to signal other users, and `setpriv` replaces `sudo`. An unprivileged user
-//! cannot start a process as someone else, so `beyond_reach.c` makes `kill` fail as the kernel would.
+//! As root, `sluice` drops the capability to signal other users, and `setpriv` replaces `sudo`. An
+//! unprivileged user cannot start a process as another user, so `other_user.c` makes `kill` fail as
+//! the kernel would.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Commands that change limits and locks: the change is made, and the message about it is true.
+//! Tests that commands that modify limits and locks apply the change and report it accurately.
 
 use serde_json::json;
 

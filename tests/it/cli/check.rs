@@ -1,5 +1,7 @@
-//! `sluice check` where nothing is installed but the CRDs. A whole release is checked in `chart/served.rs`, one whose
-//! webhook is down in `policies/older.rs`.
+//! Tests `sluice check` with only the CRDs installed.
+//!
+//! `chart/served.rs` covers a full release, and `policies/older.rs` a release whose webhook is
+//! down.
 
 use serde_json::Value;
 

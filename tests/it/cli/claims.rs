@@ -1,4 +1,4 @@
-//! Claims are shown beside pods, and are freed as pods are.
+//! Tests that the CLI lists and releases claims in the same way as pods.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
-//! What a new user types in the first hour. The answers have to give the true reason, the same names everywhere, and a
-//! remedy that works in a shell.
+//! Tests the commands that a new user runs first. Their output must give the real cause, use
+//! consistent names, and suggest fixes that work in a shell.
 
 use serde_json::json;
 

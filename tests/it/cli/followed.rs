@@ -1,4 +1,5 @@
-//! The command of `sluice run` is dead before the next holder starts, however its `sluice` ended.
+//! Tests that the command of `sluice run` is dead before the next holder starts, however the
+//! `sluice` process exits.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
-//! Kubeconfigs as people have them: `sluice` and kubectl accept the same ones, and then see the same namespace of the same
-//! server as the same user. Unit tests cover the cases in which kubectl falls back to its default server.
+//! Differential test of kubeconfig handling against kubectl.
+//!
+//! `sluice` and kubectl must accept the same files and resolve the same server, user and namespace.
+//! Unit tests cover the cases in which kubectl falls back to its default server.
 
 use std::process::{Command, Stdio};
 

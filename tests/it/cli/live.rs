@@ -1,5 +1,6 @@
-//! What `sluice ui` shows to people who may read one namespace, while the API server is away, after its tab was in the
-//! background, and about pods that are not Sluice's. `sluice top` reads the same.
+//! Tests `sluice ui` with single-namespace read access, during an API server outage, after its tab
+//! was in the background, and with pods that do not use Sluice. `sluice top` uses the same data
+//! source.
 
 use std::path::Path;
 use std::process::Command;

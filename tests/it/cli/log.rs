@@ -1,4 +1,5 @@
-//! What `sluice` prints while it waits: on terminals of all kinds, for `cron`, and when the log cannot be written.
+//! Tests the progress output of a waiting `sluice`: on different terminals, under `cron`, and when
+//! the log is not writable.
 
 use std::process::{Command, Stdio};
 

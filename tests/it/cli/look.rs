@@ -1,4 +1,5 @@
-//! Commands show the true state: numbers, holders, the queue in the controller's own order, causes.
+//! Tests that query commands report the actual state: counts, holders, the controller's queue order
+//! and wait reasons.
 
 use serde_json::json;
 

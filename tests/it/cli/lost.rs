@@ -1,5 +1,5 @@
-//! What a script under `sluice acquire` has started, and which of it ends with the slots; and whose slots a nested script
-//! may release.
+//! Tests which child processes of a `sluice acquire` script are terminated when the slots are lost,
+//! and which slots a nested script can release.
 
 use std::path::Path;
 use std::process::Command;

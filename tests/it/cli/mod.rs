@@ -1,5 +1,5 @@
-//! The `sluice` command as its users drive it: the built binary, a kubeconfig, and a control plane behind it. What it shows
-//! is compared with what the controller really does.
+//! End-to-end CLI tests: the built `sluice` binary runs against a control plane through a
+//! kubeconfig, and its output is compared with the controller's actual behaviour.
 
 mod acquire;
 mod alike;

@@ -1,4 +1,5 @@
-//! An option that is accepted but does not have its full effect causes a warning, and the command still succeeds.
+//! Tests that an option that is accepted but not fully effective causes a warning without failing
+//! the command.
 
 use serde_json::json;
 

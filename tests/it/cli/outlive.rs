@@ -1,4 +1,5 @@
-//! Programs that outlive the script or command that started them: the slots stay held while they run.
+//! Tests that slots stay held while child processes outlive the script or command that started
+//! them.
 
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Stdio};

@@ -1,5 +1,5 @@
-//! `sluice run --pod`: the command of a container holds its slots as long as its pod lives. A restarted container finds its
-//! claim again.
+//! Tests `sluice run --pod`: a container's command holds its slots for the pod's lifetime, and a
+//! restarted container recovers its claim.
 
 use kube::ResourceExt as _;
 

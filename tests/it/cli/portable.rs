@@ -1,4 +1,5 @@
-//! `sluice run` and `sluice acquire` on the code path that macOS uses: `ps` instead of `/proc`, and no subreaper.
+//! Tests `sluice run` and `sluice acquire` on the macOS code path: `ps` instead of `/proc`, and no
+//! subreaper.
 
 use std::process::{Child, Stdio};
 

@@ -1,4 +1,5 @@
-//! docs/recipes.md, typed as it stands: each command succeeds, and does what the page says.
+//! Runs the commands in docs/recipes.md verbatim, and checks that each succeeds and behaves as
+//! documented.
 
 use serde_json::Value;
 use sluice::api::names;

@@ -1,4 +1,4 @@
-//! `sluice release`: the release is recorded, and the holder is not counted again.
+//! Tests `sluice release`: the release is recorded, and the holder is not counted again.
 
 use sluice::api::names;
 

@@ -1,4 +1,5 @@
-//! `sluice report`: what is used outside Sluice is not granted, and every command says so.
+//! Tests `sluice report`: slots in use outside Sluice are not granted, and every command reports
+//! them.
 
 use std::os::unix::fs::PermissionsExt as _;
 

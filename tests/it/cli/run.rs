@@ -1,5 +1,5 @@
-//! `sluice run` and `sluice lock`, as their users drive them: a command under a lease, its exit code, its signals, and its
-//! end in time whatever happens to `sluice`.
+//! Tests `sluice run` and `sluice lock`: running a command under a lease, exit codes, signals, and
+//! timely termination of the command whatever happens to `sluice`.
 
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};

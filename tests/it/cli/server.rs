@@ -1,4 +1,5 @@
-//! Choice of server and namespace, permissions, texts of refusals, the kubectl plugin, and output in a shell.
+//! Tests server and namespace selection, permissions, API error messages, the kubectl plugin and
+//! shell integration.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! Events, statuses and commands say the same about a request, also to users who may read little, and when only the
-//! controller knows the cause.
+//! Tests that events, statuses and the CLI agree on the state of a request, even for users with
+//! limited read access and when only the controller knows the cause.
 
 use serde_json::{Value, json};
 use sluice::api::names;

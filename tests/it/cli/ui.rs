@@ -1,5 +1,7 @@
-//! `sluice ui` in a real browser: the link is enough to open the page, which shows changes as they happen and writes
-//! nothing. With SLUICE_PICTURES set to a folder, the tests write the pictures of the documents there.
+//! Tests `sluice ui` in a real browser: the link alone opens the page, which updates live and makes
+//! no writes.
+//!
+//! Set `SLUICE_PICTURES` to a directory to write the documentation screenshots there.
 
 use serde_json::json;
 use sluice_testenv::Page;

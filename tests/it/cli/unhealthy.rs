@@ -1,4 +1,5 @@
-//! `why`, `check` and `holders` report holders that are waiting for proof of termination, or that cannot start.
+//! Tests that `why`, `check` and `holders` report holders that are awaiting proof of termination or
+//! cannot start.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};

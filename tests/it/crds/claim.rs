@@ -1,5 +1,5 @@
-//! Claims as the server has them: their status from creation on, what `kubectl get` shows, and the largest one, whose
-//! renewal and end stay within the server's budget for rules.
+//! Tests the `SlotClaim` CRD on a real API server: the initial status, `kubectl get` columns, and
+//! that renewing and ending the largest claim stays within the validation cost budget.
 
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! The tables of cases, `tests/cases/crd_rules.yaml` and `claim_rules.yaml`, and their short forms written out.
+//! Loads the test cases in `tests/cases/crd_rules.yaml` and `claim_rules.yaml`, and expands their
+//! shorthand.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Answers that are lost, and conflicts without end.
+//! Tests the controller under lost responses and persistent write conflicts.
 
 use futures::FutureExt as _;
 use serde_json::json;

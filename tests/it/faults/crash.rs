@@ -1,8 +1,9 @@
-//! The controller dies after each of its writes, once for each write there is, and is started again.
+//! Crash-point tests: the controller is crashed and restarted after each write of a scenario in
+//! turn.
 //!
-//! The fault switch aborts the process right after its k-th write was applied, before anything else can happen. So the next
-//! controller finds the cluster as that write left it, for every k of a scenario. The test ends when a run has fewer writes
-//! than k. The simulation does the same in each test run.
+//! Fault injection aborts the process immediately after its k-th write is applied, so the next
+//! controller sees exactly the state that this write left. The test increments k until a run makes
+//! fewer than k writes. The simulation does the same in every test run.
 
 use futures::StreamExt as _;
 use futures::stream;

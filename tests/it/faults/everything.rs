@@ -1,4 +1,5 @@
-//! All faults together: rivals that are killed and replaced, conflicts and lost answers, while people meddle.
+//! Combines all faults: competing controllers that are killed and replaced, conflicts, lost
+//! responses and concurrent user edits.
 
 use crate::support::{Dice, Fault, World};
 

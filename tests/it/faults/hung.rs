@@ -1,5 +1,6 @@
-//! The driver of a leader hangs, in a loop that blocks its thread, while every other task of its process goes on: its
-//! `/healthz` says so, it no longer renews the Lease, and another controller leads.
+//! Tests failover when the leader's driver hangs in a loop that blocks its thread while all other
+//! tasks keep running: `/healthz` fails, Lease renewal stops, and another controller becomes the
+//! leader.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! The controller while everything around it fails: its own process, its rivals, the API server, and the answers.
+//! Fault injection tests: controller crashes, competing controllers, API server failures and lost
+//! responses.
 
 mod answers;
 mod crash;

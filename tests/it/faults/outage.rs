@@ -1,5 +1,5 @@
-//! The API server is away for a while, or answers slowly: grants go on within seconds of its return, and
-//! leadership stays where it is while answers are slow.
+//! Tests API server outages and latency: grants resume within seconds of recovery, and slow
+//! responses do not cause a leader change.
 
 use std::time::{Duration, Instant};
 

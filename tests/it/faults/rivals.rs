@@ -1,4 +1,5 @@
-//! Two controllers without an election: only compare-and-swap and the attempt keep them from granting too much.
+//! Runs two controllers without leader election, so that only compare-and-swap and the attempt
+//! number prevent over-granting.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! The API server dies and comes back, while pods wait, are granted, run and end.
+//! Kills and restarts the API server while pods are waiting, being granted, running and
+//! terminating.
 
 use serde_json::json;
 use sluice_testenv::{Component, ControlPlane, FakeNodes, NodeOptions, Options};

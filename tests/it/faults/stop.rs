@@ -1,4 +1,5 @@
-//! A controller is stopped, killed or absent: running pods run on, waiting pods wait, and the next controller continues.
+//! Tests a stopped, killed or absent controller: running pods keep running, waiting pods keep
+//! waiting, and the next controller catches up.
 
 use crate::support::{PodFacts as _, World};
 

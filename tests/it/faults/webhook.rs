@@ -1,5 +1,6 @@
-//! The webhook of one namespace hangs: every write there takes as long as the API server waits for it. The gates of pods in
-//! other namespaces open without delay. Also: the configuration of Sluice's own webhook is missing.
+//! Tests that a webhook that hangs in one namespace, delaying every write there until its timeout,
+//! does not delay ungating in other namespaces. Also covers a missing configuration for Sluice's
+//! own webhook.
 
 use std::net::TcpListener;
 use std::time::Instant;

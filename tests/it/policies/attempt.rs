@@ -1,4 +1,5 @@
-//! An edit of a waiting pod's request raises its attempt in the same write, by any account and with anything else in it.
+//! Tests that editing a waiting pod's request increments its attempt in the same write, regardless
+//! of the account and of other changes in that write.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};

@@ -1,8 +1,8 @@
-//! Mutating policies of version `v1beta1`, which Kubernetes 1.34 and 1.35 can serve.
+//! Tests the `v1beta1` mutating policies, which Kubernetes 1.34 and 1.35 can serve.
 //!
-//! No server here can serve that version alone: a newer one that emulates 1.34 waits for `v1` and never gets ready. So this
-//! server serves both versions, and the test shows that they have the same policies. What the policies do is tested with
-//! `v1`.
+//! No available test server can serve only that version: a newer server emulating 1.34 waits for
+//! `v1` and never becomes ready. This server therefore serves both versions, and the test checks
+//! that the policies are identical. Their behaviour is tested with `v1`.
 
 use serde_json::json;
 

@@ -1,5 +1,5 @@
-//! The policies that restrict our own accounts: the controller can do its work, and a stolen token of it can do no more to
-//! pods and limits.
+//! Tests the policies that restrict Sluice's own accounts: the controller can do its job, and a
+//! stolen controller token allows no other changes to pods and limits.
 
 use serde_json::{Value, json};
 

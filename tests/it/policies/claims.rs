@@ -1,4 +1,4 @@
-//! Claims: what may be created ([`creation`]), and who may do what to an existing claim ([`owner`]).
+//! Tests the claim policies: creation ([`creation`]) and access to existing claims ([`owner`]).
 
 mod creation;
 mod owner;

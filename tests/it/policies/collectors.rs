@@ -1,4 +1,4 @@
-//! The cluster's own controllers go on as if the policies were not there.
+//! Tests that the policies do not interfere with the built-in Kubernetes controllers.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, PropagationPolicy};

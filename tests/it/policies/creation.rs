@@ -1,4 +1,4 @@
-//! Creation of pods: which are gated, which are left alone, and which are refused.
+//! Tests pod creation: which pods are gated, left unchanged or denied.
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! The end of a pod that needs proof: its kubelet confirms it, whether a controller runs or not, and no other account can.
+//! Tests proof of pod termination: the pod's kubelet can confirm termination, with or without a
+//! running controller, and no other account can.
 
 use std::collections::BTreeSet;
 

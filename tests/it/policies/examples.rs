@@ -1,4 +1,5 @@
-//! The manifests of `examples/`: the server accepts them, and the admin's policy among them works together with ours.
+//! Tests that the server accepts the manifests in `examples/`, and that the example admin policy
+//! works with Sluice's policies.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,7 @@
-//! Takes the place of a Service: one address in front of the replicas that are ready. It forwards bytes and does not look at
-//! them. It runs on a thread of its own, because the runtime of one test may end while other tests still use the address.
+//! A TCP proxy that stands in for a Service: one address in front of the ready replicas.
+//!
+//! The proxy forwards bytes without inspecting them. It runs on a dedicated thread, because one
+//! test's runtime may shut down while other tests are still using the address.
 
 use std::net::SocketAddr;
 

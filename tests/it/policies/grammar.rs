@@ -1,4 +1,5 @@
-//! The grammar in the policies: the parser's own table of cases, on pods and on every kind of workload.
+//! Runs the parser's test cases against the annotation grammar in the policies, on pods and on
+//! every workload kind.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! Edits of existing objects: what only the controller and holders of `bypass` may change, and what users stay free to do.
+//! Tests updates to existing objects: which changes are reserved for the controller and accounts
+//! with `bypass`, and which remain open to users.
 
 use serde_json::{Value, json};
 

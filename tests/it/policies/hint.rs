@@ -1,5 +1,7 @@
-//! Warnings: what `kubectl apply` prints where an annotation or a label of ours has no effect. The tests apply objects as an
-//! administrator, because the other policies refuse an administrator least.
+//! Tests the warnings that `kubectl apply` prints when a Sluice annotation or label has no effect.
+//!
+//! The tests apply objects as an administrator, because the other policies restrict administrators
+//! least.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,5 +1,5 @@
-//! Jobs that ask for slots as a whole: what is written on them at admission, what their users may edit, and what only
-//! the controller may do.
+//! Tests Jobs that request slots as a whole: mutation at admission, edits allowed to users, and
+//! changes reserved for the controller.
 
 use kube::Client;
 use kube::api::DynamicObject;

@@ -1,4 +1,4 @@
-//! Pods, workloads and edits, as users write them.
+//! Builders for user-written pods, workloads and edits.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,7 @@
-//! Failures of the webhook, on a server before 1.36. Then the release is uninstalled, and pods are created without gates.
-//! Finally it is installed without the webhook, and users write the gates by hand.
+//! Tests webhook failures on a server older than 1.36.
+//!
+//! The release is then uninstalled, after which pods are created without gates. Finally it is
+//! installed without the webhook, and users add the gates manually.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A control plane with the release, and clients of the people the policies tell apart.
+//! Test fixture: a control plane with the release installed, and a client for each identity that
+//! the policies distinguish.
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};

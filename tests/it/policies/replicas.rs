@@ -1,5 +1,7 @@
-//! The replicas of a release whose webhook gates pods. They are processes with the arguments and the account of the
-//! release's pods; API servers reach them through a [`Front`], which stands for the Service.
+//! The controller replicas of a release that gates pods by webhook.
+//!
+//! Each replica is a local process with the arguments and account of the release's pods. API
+//! servers reach them through a [`ServiceProxy`].
 
 use std::net::SocketAddr;
 

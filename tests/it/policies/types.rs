@@ -1,4 +1,5 @@
-//! The type checker of Kubernetes has no warnings about the policies. `kubectl describe` would show them to every user.
+//! Checks that the Kubernetes type checker reports no warnings for the policies, since
+//! `kubectl describe` would display them to every user.
 
 use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
 use kube::Api;

@@ -1,4 +1,5 @@
-//! The CRDs are deleted, and all limits with them, while pods hold and wait; then everything is applied again.
+//! Deletes the CRDs, and with them all limits, while pods are holding and waiting, then reapplies
+//! everything.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;

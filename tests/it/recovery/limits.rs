@@ -1,4 +1,4 @@
-//! All limits of a namespace are deleted while pods hold and wait.
+//! Deletes all limits in a namespace while pods are holding and waiting.
 
 use crate::support::World;
 

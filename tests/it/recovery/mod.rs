@@ -1,5 +1,5 @@
-//! What `docs/runbook.md` promises of the worst days: each of its sections is a test here, with the condition, the event
-//! and the metric that it names. The deleted Lease is in `election`.
+//! Disaster recovery tests: one for each section of `docs/runbook.md`, checking the condition,
+//! event and metric that the section names. Lease deletion is tested in `election`.
 
 mod crds;
 mod limits;

@@ -1,4 +1,4 @@
-//! `sluice quarantine`, as its users drive it, and the annotation that it writes.
+//! Tests `sluice quarantine` and the annotation that it writes.
 
 use serde_json::json;
 use sluice::api::names;

@@ -1,4 +1,5 @@
-//! The release is uninstalled while pods hold and wait, and installed again while they run.
+//! Uninstalls the release while pods are holding and waiting, and reinstalls it while they are
+//! running.
 
 use crate::chart::site::Site;
 

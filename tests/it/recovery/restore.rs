@@ -1,4 +1,5 @@
-//! A backup of etcd is restored while no controller runs, so the next controller reads old data that looks current.
+//! Restores an etcd backup while no controller is running, so that the next controller reads stale
+//! data that appears current.
 
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};
 

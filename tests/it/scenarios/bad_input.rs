@@ -1,4 +1,5 @@
-//! Requests that cannot be understood or met: the pod waits and gets an event, and all other pods go on.
+//! Tests invalid and unsatisfiable requests: the pod waits and gets an event, and other pods are
+//! unaffected.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Statuses that a person wrote by hand: the controller counts running pods again, and drops leases only on evidence.
+//! Tests manually edited statuses: the controller recounts running pods, and drops leases only on
+//! evidence.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Limits that change while pods hold and wait.
+//! Tests changing a limit while pods are holding and waiting.
 
 use serde_json::json;
 

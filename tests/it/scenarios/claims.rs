@@ -1,4 +1,4 @@
-//! Claims of processes: alone, and in one queue with pods.
+//! Tests claims, both alone and in a shared queue with pods.
 
 use sluice::api::ClaimPhase;
 

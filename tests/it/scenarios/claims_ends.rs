@@ -1,4 +1,5 @@
-//! Claims that end without a word of their holders: expired, revoked or deleted; and how a new controller treats claims.
+//! Tests claims that expire, are revoked or are deleted without a release from the holder, and how
+//! a new controller handles existing claims.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Many claims that renew all the time.
+//! Tests many claims that renew continuously.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,7 @@
-//! Times of renewals that the server accepts as date-times, but other readers do not. Whatever a holder writes there, its
-//! claim ends: when it expires, or when an operator releases it.
+//! Tests renewal timestamps that the API server accepts but other parsers reject.
+//!
+//! Whatever timestamp a holder writes, its claim must still expire, and an operator must be able to
+//! release it.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Api;

@@ -1,4 +1,5 @@
-//! What claims may ask for: limits that are missing or too small, families, locks, and limits of other namespaces.
+//! Tests the targets of a claim: missing or undersized limits, families, locks, and limits in other
+//! namespaces.
 
 use serde_json::json;
 use sluice::api::ClaimPhase;

@@ -1,4 +1,4 @@
-//! Admission policies and webhooks of the cluster refuse what the controller writes to a pod.
+//! Tests third-party admission policies and webhooks that deny the controller's pod patches.
 
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use kube::Api;

@@ -1,4 +1,4 @@
-//! How pods end, and when their slots come back.
+//! Tests the ways in which a pod terminates, and when its slots are released.
 
 use serde_json::json;
 use sluice_testenv::STOP_AFTER;

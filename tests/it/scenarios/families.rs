@@ -1,4 +1,4 @@
-//! Families: one limit for each worker.
+//! Tests families, which have one limit per worker.
 
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;

@@ -1,4 +1,4 @@
-//! Families: workers that are too many, unknown, or whose names are taken.
+//! Tests family edge cases: too many workers, unknown workers and name collisions.
 
 use serde_json::{Value, json};
 

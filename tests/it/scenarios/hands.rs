@@ -1,4 +1,4 @@
-//! Pods that people edit and delete by hand, and new pods that have the name of a former one.
+//! Tests manually edited and deleted pods, and pod name reuse.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Limits that come after their pods, go while they are held, and come back.
+//! Tests limits that are created after their pods, deleted while held, and recreated.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Jobs that ask for their slots as a whole.
+//! Tests Jobs that request their slots as a whole.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::{DeleteParams, Patch, PatchParams, PropagationPolicy};

@@ -1,4 +1,4 @@
-//! Of several requests with the same `only-latest` name, only the newest waits.
+//! Tests `only-latest`: among requests with the same name, only the newest keeps waiting.
 
 use sluice::api::ClaimPhase;
 

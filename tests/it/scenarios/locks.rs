@@ -1,4 +1,4 @@
-//! Locks: held by one pod alone, or shared by several.
+//! Tests exclusive and shared locks.
 
 use serde_json::json;
 

@@ -1,6 +1,7 @@
-//! Scenarios: what users do, and what they see.
+//! End-to-end controller scenarios, from the user's point of view.
 //!
-//! Each is a story of one or two namespaces, told in the words of `support`, and ends with the proof of the invariants.
+//! Each scenario uses one or two namespaces, is written with the helpers in `support`, and finishes
+//! by verifying the invariants.
 
 mod bad_input;
 mod bad_status;

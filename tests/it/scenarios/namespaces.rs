@@ -1,4 +1,4 @@
-//! Limits that serve pods of other namespaces.
+//! Tests limits that serve pods in other namespaces.
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;

@@ -1,6 +1,8 @@
-//! Pods that end before their main containers ran give their slots back, on limits that want proof as well.
+//! Tests that pods that terminate before their main containers start release their slots, even on
+//! limits that require proof of termination.
 //!
-//! Each cause is reported by the fake kubelet as a real one does: with containers that never start, or with none at all.
+//! The fake kubelet reports each cause as a real kubelet does: with containers that never start, or
+//! with no containers.
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Api;

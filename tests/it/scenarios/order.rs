@@ -1,4 +1,4 @@
-//! The order of the queue: by priority, then by arrival.
+//! Tests queue order: by priority, then by arrival.
 
 use kube::ResourceExt as _;
 

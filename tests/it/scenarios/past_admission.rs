@@ -1,4 +1,5 @@
-//! Pods that came past admission: without gate, or whose gate was removed by hand. They run, so they count.
+//! Tests pods that bypassed admission, because they were never gated or their gate was removed
+//! manually. They are running, so they count against the limit.
 
 use crate::support::World;
 

@@ -1,4 +1,5 @@
-//! `releasePolicy: Confirmed`: slots come back on proof or when an operator releases them, and in no other case.
+//! Tests `releasePolicy: Confirmed`: slots are released only on proof of termination or by an
+//! operator.
 
 use serde_json::json;
 use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options};

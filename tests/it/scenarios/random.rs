@@ -1,4 +1,4 @@
-//! Many pods over twenty limits and locks, at random, with random endings.
+//! Randomized test: many pods request twenty limits and locks, and terminate in random ways.
 
 use crate::support::{Dice, World};
 

@@ -1,4 +1,4 @@
-//! Rates: slots that are taken once and come back with time, by pods and by claims.
+//! Tests rate limits, whose slots are consumed by pods and claims and refill over time.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The main job: requests never hold more slots than there are, whatever they ask for.
+//! Tests the core invariant: whatever is requested, held slots never exceed the limit.
 
 use crate::support::{PodFacts as _, World};
 

@@ -1,6 +1,8 @@
-//! The stories of `tests/scenarios` on a real control plane. Each has a namespace, and one controller serves them all.
+//! Runs the golden scenarios in `tests/scenarios` on a real control plane, in separate namespaces
+//! served by one controller.
 //!
-//! After each scene the cluster has to reach the state in the transcript. Time passes as it does in the story.
+//! After each step, the cluster must converge to the state in the transcript. Time advances as
+//! specified in the scenario.
 
 mod words;
 

@@ -1,4 +1,4 @@
-//! Pods that limit the time for which they wait.
+//! Tests pods with a wait timeout.
 
 use crate::support::{PodFacts as _, World};
 

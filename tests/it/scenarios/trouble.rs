@@ -1,4 +1,4 @@
-//! Ordinary trouble of one tenant or one server: everything else goes on.
+//! Tests that routine failures of one tenant or server do not affect anything else.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 

@@ -1,4 +1,5 @@
-//! No admission policy is in force: the controller says so, and soon finds the pods that run without their slots.
+//! Tests running without admission policies: the controller reports that they are missing, and
+//! quickly finds pods that are running without slots.
 
 use crate::support::World;
 

@@ -1,4 +1,4 @@
-//! What people see: events, columns, metrics.
+//! Tests observability: events, `kubectl get` columns and metrics.
 
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;

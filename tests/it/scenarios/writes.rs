@@ -1,4 +1,5 @@
-//! What grants cost, counted by the API server itself on a control plane where nothing else happens.
+//! Measures the API writes per grant, as counted by the API server on an otherwise idle control
+//! plane.
 
 use std::time::{Duration, Instant};
 

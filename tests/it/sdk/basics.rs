@@ -1,4 +1,4 @@
-//! The main job: acquire, hold, release, in one queue with pods.
+//! Tests the basic SDK flow: acquire, hold and release, in a shared queue with pods.
 
 use std::time::Duration;
 

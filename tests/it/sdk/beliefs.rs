@@ -1,4 +1,5 @@
-//! When each holder believed that it held slots: at no time may holders believe in more slots than there are.
+//! Records the intervals in which each holder considered its lease valid, and checks that their
+//! slots never add up to more than the limit.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};

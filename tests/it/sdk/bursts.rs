@@ -1,4 +1,5 @@
-//! Many threads and tasks of one process on a real control plane. `tests/workloads` covers the same in virtual time.
+//! Tests many threads and tasks in one process against a real control plane. `tests/workloads`
+//! covers the same cases in virtual time.
 
 use std::time::{Duration, Instant};
 

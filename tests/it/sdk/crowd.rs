@@ -1,4 +1,4 @@
-//! Many tasks that acquire slots at the same time.
+//! Tests many tasks that acquire slots concurrently.
 
 use std::sync::Arc;
 

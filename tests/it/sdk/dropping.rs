@@ -1,4 +1,5 @@
-//! Acquisitions that are dropped, at every point, and creates whose answers are lost: nothing is left behind.
+//! Cancellation safety tests: nothing leaks when an acquisition is dropped at any point or a create
+//! response is lost.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Programs that end without giving back what they kept for their next acquisition. It is taken for granted that the next program
-//! runs on the same machine.
+//! Tests processes that exit without releasing their pooled claims. Assumes that the next process
+//! runs on the same host.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The end of a client.
+//! Tests client shutdown.
 
 use std::time::{Duration, Instant};
 

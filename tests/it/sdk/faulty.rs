@@ -1,4 +1,5 @@
-//! A store around the real one: answers that are lost, requests that come late, and a count of all calls.
+//! A fault-injecting wrapper around the real store that drops responses, delays requests and counts
+//! calls.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! A user whose name has a session that changes with each login, as on EKS.
+//! Tests a user whose name includes a session that changes with each login, as on EKS.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Names of claims are idempotency keys.
+//! Tests that claim names act as idempotency keys.
 
 use std::time::Instant;
 

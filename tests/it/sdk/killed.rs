@@ -1,4 +1,4 @@
-//! Programs that are killed: their slots go to the next request when their lease has expired.
+//! Tests that the slots of a killed process pass to the next request once its lease expires.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Leases that end under their holders.
+//! Tests leases that are lost while the holder is still running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,8 @@
-//! The SDK on the real control plane, with the real controller.
+//! SDK tests against a real control plane and controller.
 //!
-//! Each test has a namespace and a controller of its own. [`stage`] makes clients. [`faulty`] is a store around the real one
-//! that loses answers and counts calls. [`beliefs`] records who believed to hold slots, and when.
+//! Each test has a dedicated namespace and controller. [`stage`] creates clients, [`faulty`] wraps
+//! the real store to drop responses and count calls, and [`holder_log`] records when each holder
+//! considered its lease valid.
 
 mod basics;
 mod beliefs;

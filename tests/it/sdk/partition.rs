@@ -1,5 +1,7 @@
-//! A holder is cut off from the API server, by a connection that is reset or silent. It stops believing that it holds before
-//! the next holder starts, and works like any other when the connection is back.
+//! Network partition tests: a holder's connection to the API server is reset or silently stalls.
+//!
+//! The holder must treat its slots as lost before the next holder starts, and work normally once
+//! the connection is restored.
 
 use std::time::{Duration, Instant};
 

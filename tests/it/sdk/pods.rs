@@ -1,5 +1,8 @@
-//! Claims that live as long as a pod: they need no renewal, end with the pod, and are found again by a container that
-//! restarts. `tests/it/chart/programs.rs` tests them with the tokens of pods and the policies that check those.
+//! Tests pod-bound claims, which need no renewal, finish with their pod, and are recovered by a
+//! restarted container.
+//!
+//! `tests/it/chart/programs.rs` covers them with pod tokens and the policies that verify those
+//! tokens.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

@@ -1,4 +1,5 @@
-//! Why slots are not acquired on a cluster. Errors that also occur without a cluster are tested in `tests/sdk_bodies`.
+//! Tests cluster-specific acquisition errors. Errors that also occur without a cluster are tested
+//! in `tests/sdk_shared`.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Programs that acquire often: claims are used for one acquisition after the other, and given back when another process waits.
+//! Tests claim pooling: a client that acquires frequently reuses its claims, and releases them when
+//! another process is waiting.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

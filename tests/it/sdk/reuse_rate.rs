@@ -1,4 +1,5 @@
-//! Programs that take often from a rate hold a part of it, and count their takes themselves.
+//! Tests rate allotments: a client that uses a rate limit frequently holds a share of the rate and
+//! meters its usage locally.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Tests that the SDK on a cluster shares with the embedded one, here on the real control plane.
+//! Runs the tests shared with the embedded SDK against a real control plane.
 
 use serde_json::json;
 use sluice::client::ClientBuilder;

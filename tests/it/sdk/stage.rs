@@ -1,4 +1,4 @@
-//! Clients of a world, and the end of their tests.
+//! Client construction and teardown helpers for the SDK tests.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! What users do: manifests, edits, deletions, kubectl.
+//! User actions: creating, editing and deleting objects, and running kubectl.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,5 +1,7 @@
-//! The last resort against a test that hangs, for example because its program waits without a timeout: the run ends, and
-//! names the test. Everything that can have a deadline of its own has one.
+//! A watchdog that aborts the test run and names the test that is hanging.
+//!
+//! This is a last resort, for example for a client that waits without a timeout. Every operation
+//! that can have its own deadline has one.
 
 use std::io::{self, Write as _};
 use std::process;

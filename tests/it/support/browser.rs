@@ -1,5 +1,7 @@
-//! A real browser: Debian's Chromium, driven by its chromedriver. WebDriver is JSON over HTTP, and a test needs six of its
-//! commands; the libraries for it bring forty crates.
+//! A minimal WebDriver client for Debian's Chromium and chromedriver.
+//!
+//! WebDriver is JSON over HTTP and the tests need only six commands, whereas the client libraries
+//! pull in forty crates.
 
 use std::net::SocketAddr;
 use std::path::Path;

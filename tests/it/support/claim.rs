@@ -1,4 +1,4 @@
-//! Claims: as programs write them, and what can be read off them. Plain requests, without an SDK.
+//! Builders and accessors for claims, using raw API requests instead of the SDK.
 
 use futures::{StreamExt as _, stream};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};

@@ -1,4 +1,4 @@
-//! The controller as a process: the real binary, with its log in the directory of the control plane.
+//! Runs the real controller binary as a child process that logs to the control plane's directory.
 
 use std::fs::File;
 use std::net::SocketAddr;

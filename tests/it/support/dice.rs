@@ -1,6 +1,8 @@
-//! Random load: pods with random requests and random ends, and random changes of pods and limits.
+//! Random load generator: pods with random requests and outcomes, and random edits to pods and
+//! limits.
 //!
-//! Prints its seed. `SLUICE_TEST_SEED` repeats the same choices, but the cluster may still act in another order.
+//! The seed is printed. Set `SLUICE_TEST_SEED` to repeat the same choices; the cluster may still
+//! process them in a different order.
 
 use fastrand::Rng;
 use kube::api::{DeleteParams, Patch, PatchParams};

@@ -1,4 +1,5 @@
-//! The end of every scenario: all that still runs is ended, and the invariants are proven from etcd's history.
+//! Scenario teardown: terminates everything that is still running, then verifies the invariants
+//! against the etcd history.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! What can be read off a limit or lock.
+//! Accessors for the state of a limit or lock.
 
 use std::collections::BTreeSet;
 

@@ -1,16 +1,18 @@
-//! What scenarios are written with: a namespace, a controller that serves it, and words for what users do and see.
+//! Scenario test harness: a namespace, a controller that serves it, and helpers for user actions
+//! and observations.
 //!
 //! ```ignore
 //! let world = World::with_limit("queue", "gpu", 1).await;
 //! world.pod("a").slots("gpu").create().await;
 //! world.granted("a").await;
 //! world.end("a").await;
-//! world.finish().await; // every scenario: ends what runs, and proves the invariants from etcd's history
+//! world.finish().await; // always last: terminates pods and verifies the invariants
 //! ```
 //!
-//! A [`World`] has one [`Space`] for each namespace, and can itself be used as the first of them. Every wait has a deadline.
-//! A test that fails says what the cluster looked like and where the controller's log is. No chart is installed: pods carry
-//! gate and label from the start, as users write them where our admission policies are missing.
+//! A [`World`] has one [`Space`] per namespace, and dereferences to the first. Every wait has a
+//! deadline. A failing test prints the cluster state and the path of the controller's log. The
+//! chart is not installed, so pods are created with the gate and label, as users do on clusters
+//! without Sluice's admission policies.
 
 mod act;
 mod bell;

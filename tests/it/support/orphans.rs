@@ -1,7 +1,7 @@
-//! Ends processes that a test process has left behind, even if that was ended by SIGKILL.
+//! Kills child processes left behind by a test process, even if the test process received SIGKILL.
 //!
-//! A shell reads from a pipe which processes live. The pipe closes when the test process is gone, and the shell then kills
-//! the processes that are left.
+//! A shell tracks the live children through a pipe. The pipe closes when the test process exits,
+//! and the shell then kills the remaining children.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;

@@ -1,4 +1,4 @@
-//! Where the tests find the project's files, and the `sluice` command of this build.
+//! Paths to the repository's files and to this build's `sluice` binary.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

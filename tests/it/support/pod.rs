@@ -1,4 +1,4 @@
-//! Pods: as users write them, and what can be read off them.
+//! Builders and accessors for pods.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::PostParams;

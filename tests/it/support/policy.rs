@@ -1,4 +1,4 @@
-//! Admission policies of other teams, which refuse what users or the controller write.
+//! Third-party admission policies that deny writes by users or the controller.
 
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};

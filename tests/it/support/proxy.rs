@@ -1,8 +1,10 @@
-//! A connection between one holder and the API server that a test can disturb. The proxy resets and refuses connections,
-//! holds all bytes back without closing anything, or delays the answers. Bytes that were held back arrive late, as after a
-//! partition.
+//! A fault-injecting TCP proxy between one holder and the API server.
 //!
-//! It does not look at the bytes. It runs on a thread of its own, because a test may block while it waits for a process.
+//! The proxy can reset and refuse connections, stall all traffic without closing connections, or
+//! delay responses. Stalled bytes are delivered late, as after a network partition.
+//!
+//! The proxy does not inspect the traffic. It runs on a dedicated thread, because a test may block
+//! while waiting for a process.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What users see: reads, and waits for what they show.
+//! Helpers that read cluster state and wait for conditions on it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a reader of the documents types, and the shell for it.
+//! Extracts commands from the documentation and runs them in a shell.
 
 use std::ffi::OsString;
 use std::fs::Permissions;

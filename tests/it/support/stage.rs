@@ -1,4 +1,4 @@
-//! The control plane a world is on: the one of this process, or one of its own.
+//! The control plane for a test: either shared by the whole process, or dedicated.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a failed test says of its cluster.
+//! Dumps the cluster state when a test fails.
 
 use std::fmt::Write as _;
 use std::path::Path;

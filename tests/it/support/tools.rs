@@ -1,4 +1,5 @@
-//! Programs that tests need beside the control plane. Where one is missing, the test fails and names the package.
+//! Locates the external tools that tests need besides the control plane. If one is missing, the
+//! test fails and names the package to install.
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};

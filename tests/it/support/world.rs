@@ -1,4 +1,4 @@
-//! A world: namespaces, and the controllers that serve them.
+//! The `World` fixture: a test's namespaces and the controllers that serve them.
 
 use std::cell::{Ref, RefCell};
 use std::ops::Deref;

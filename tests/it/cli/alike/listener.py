@@ -1,4 +1,4 @@
-"""Prints which signals it has heard, and how often, some time after the first one."""
+"""Prints the signals received and their counts, after a delay that starts with the first signal."""
 
 import contextlib
 import os

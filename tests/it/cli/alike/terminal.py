@@ -1,7 +1,8 @@
-"""Drives an interactive shell on a terminal: `see TEXT` waits until TEXT is shown, `type TEXT` types it, with `\\n` for
-the return key and `\\x03` for ctrl-C.
+"""Drives an interactive shell on a pseudo-terminal.
 
-Prints what lines with `=` show from there on, which commands of a test write; not what is only echoed as it is typed.
+`see TEXT` waits until TEXT is displayed. `type TEXT` types TEXT, with `\\n` for Enter and `\\x03` for Ctrl-C.
+
+For each line that a test command writes with `=`, prints the part from the `=` onward. Echoed input is ignored.
 """
 
 import os
@@ -39,7 +40,7 @@ def read(seconds):
 
 
 def see(text):
-    """Waits until a text is shown."""
+    """Waits until the given text is displayed."""
     global shown
     end = time.monotonic() + PATIENCE_SECONDS
     while text not in shown:

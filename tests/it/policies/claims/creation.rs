@@ -1,4 +1,4 @@
-//! Creation of claims: whose they are, what they may name, and which pod they may be tied to.
+//! Tests claim creation: ownership, valid entries, and which pod a claim can be bound to.
 
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};

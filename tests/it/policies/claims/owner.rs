@@ -1,5 +1,8 @@
-//! Existing claims: only the user of a claim renews, releases and deletes it. Only the controller writes its status and
-//! deletes it after its end. Tools that clean up the cluster are not hindered.
+//! Tests access to existing claims.
+//!
+//! Only a claim's user can renew, release or delete it. Only the controller can write its status,
+//! and the controller can delete it only once it has finished. Cluster cleanup tools are not
+//! blocked.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt as _;

@@ -1,4 +1,4 @@
-//! The words of stories, on a real control plane.
+//! Executes the commands of a golden scenario on a real control plane.
 
 use std::time::{Duration, Instant};
 
