@@ -95,7 +95,7 @@ fn types_and_style() {
         .args(["sluice", "tests", "--cache-dir"])
         .arg(SITE.with_file_name("mypy"))
         .current_dir(PACKAGE));
-    // Type-checks the documentation examples verbatim, since users copy them.
+    // Type-checks the examples that users copy, unchanged except for defining `MODEL`.
     let programs = programs_of("docs/rates.md");
     let python = || Command::new(bin.join("python"));
     run(python()
