@@ -1,9 +1,10 @@
-//! Programs that take their slots with the SDK. They acquire often and for a short time, and reuse a few claims.
+//! Clients that acquire slots through the SDK, frequently and briefly, reusing a few claims.
 //!
-//! The tasks of a program acquire in turn, and a claim passes from one task to the next in memory. Each use is recorded as
-//! if it had a claim of its own. So the judge notices if more tasks hold than the limit has slots, whatever the claims say.
-//! The programs compete for the limit with each other, and sometimes with claims, so they have to create claims again and
-//! again.
+//! A client's tasks acquire in turn, and a claim is handed from one task to the next in memory.
+//! Each use is recorded as if it had a dedicated claim, so the checker detects more concurrent
+//! holders than the limit has slots, regardless of what the claims report. Clients compete for the
+//! limit with each other, and sometimes with other claims, which forces them to create claims
+//! repeatedly.
 
 use std::sync::Mutex;
 use std::time::Duration;

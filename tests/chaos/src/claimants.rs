@@ -1,12 +1,14 @@
-//! Programs that hold slots without the SDK. They create, renew and release claims by plain requests, and record when they
-//! believed to hold.
+//! Clients that create, renew and release claims with raw API requests instead of the SDK, and log
+//! when they considered their leases valid.
 //!
-//! Each program keeps the rules of a holder (docs/internals/design.md 5.5). Its deadline counts from the sending of the
-//! create or of the last answered renewal, less a guard time. A claim that waited for long is renewed before the program
-//! believes to hold. The program stops believing when it sends the release. Some programs die, some hang for longer than
-//! their lease, and some find their claim deleted. What they believed is judged with the history of the store.
+//! Each client follows the holder rules (docs/internals/design.md 5.5). Its deadline is measured
+//! from when the create or the last acknowledged renewal was sent, minus a safety margin. A claim
+//! that waited a long time is renewed before use, and the client stops using it when it sends the
+//! release. Some clients die, some hang past their lease, and some have their claim deleted. Their
+//! logs are checked against the store's history.
 //!
-//! Each program has names and sessions of its own, and none is copied: the simulation does without that.
+//! Names and sessions are unique to each client, and no client is cloned. The simulation covers
+//! those cases.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

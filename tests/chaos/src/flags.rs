@@ -1,4 +1,4 @@
-//! The arguments with which the controllers are started.
+//! Command-line arguments for the controllers under test.
 
 /// Whether the controllers elect a leader, or all of them lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The controllers, each behind its proxy, and the faults of their processes.
+//! Controller processes, each behind a proxy, and process-level fault injection.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

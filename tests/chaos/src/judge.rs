@@ -1,8 +1,9 @@
-//! Judges a round. The judge of histories checks every segment, with what programs believed while it lasted. This module
-//! checks tokens across segments.
+//! Checks a round: runs the history checker on each segment with its holder logs, then checks
+//! fencing tokens across segments.
 //!
-//! A segment is a whole history from the first revision on, so nothing has to be assumed about a restore: writes after the
-//! backup are not part of the new segment. Only tokens must continue after them, because holders may still have them.
+//! A segment is a complete history from the first revision, so a restore needs no special
+//! assumptions: writes made after the backup are not part of the new segment. Only tokens must keep
+//! increasing past those writes, because holders may still have them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

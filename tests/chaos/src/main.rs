@@ -1,6 +1,7 @@
-//! `cargo run -p sluice-chaos -- --minutes 10`: runs rounds of chaos and prints the results.
+//! Runs chaos rounds and prints the results: `cargo run -p sluice-chaos -- --minutes 10`.
 //!
-//! With `controller` as its first argument it runs a controller, so the controllers are always built from this tree.
+//! If the first argument is `controller`, the binary runs a controller instead. This ensures that
+//! the controllers under test are built from this tree.
 
 use std::process::ExitCode;
 use std::time::Instant;

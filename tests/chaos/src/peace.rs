@@ -1,7 +1,7 @@
-//! What happens after the faults: everything has to recover by itself, and grants have to go on after an outage of the API
-//! server.
+//! Liveness checks: the system must recover automatically once faults stop, and grants must resume
+//! after an API server outage.
 //!
-//! The past is not judged here but in `judge`, with the history. Tested by `tests/chaos.rs`.
+//! Safety is checked separately against the history, in `check`. Exercised by `tests/chaos.rs`.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Draws the faults of a round from its seed, before the round begins: which fault comes when.
+//! A round's fault schedule, generated up front from the seed.
 //!
-//! Each kind of fault comes once in every period, at a random moment of the period. So the moments are random, but the
+//! Each kind of fault occurs once per period at a random offset, so the timing varies but the
 //! number of faults is fixed.
 
 use std::time::Duration;

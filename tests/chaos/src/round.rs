@@ -1,4 +1,5 @@
-//! A round: a control plane of its own, faults for a while, and then a recovery in which everything has to come right.
+//! One chaos round: starts a dedicated control plane, injects faults for a while, then verifies
+//! recovery.
 
 use std::collections::HashSet;
 use std::fmt;

@@ -1,7 +1,7 @@
-//! Faults of the API server and of the store, and the record of everything that the store held.
+//! API server and etcd faults, and the recording of the store's history.
 //!
-//! The record is brought up to date before every compaction. A restored backup begins a new segment. It shares all writes up
-//! to the backup with the segment before it, and has none of the later ones.
+//! The recording catches up before every compaction. Restoring a backup starts a new segment, which
+//! shares the previous segment's writes up to the backup and has none of the later ones.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! Counts the faults by kind, and writes each to a log with its time.
-//!
-//! It never decides about faults. Tested here.
+//! Counts injected faults by kind and logs each with a timestamp.
 
 use std::collections::BTreeMap;
 use std::fmt;

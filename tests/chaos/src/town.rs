@@ -1,7 +1,7 @@
-//! The namespace of a round, with its limits, its locks, a family, and objects that are poison.
+//! The fixture for a round: a namespace with limits, locks, a family and poison objects.
 //!
-//! Poison is what the server accepts and no controller can understand. It is there from the first moment to the last, and
-//! everything else has to work all the same.
+//! A poison object is one that the API server accepts but no controller can parse. Poison objects
+//! exist for the whole round and must not affect anything else.
 
 use std::time::Duration;
 

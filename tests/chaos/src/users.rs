@@ -1,8 +1,8 @@
-//! Users, who create, edit, delete and replace pods, and change limits.
+//! Simulated users that create, edit, delete and replace pods, and modify limits.
 //!
-//! Their requests go to the server without a proxy. The server sometimes cannot be reached, and users ignore it when a
-//! request is refused or not answered. No admission policies are installed, so an edit of a waiting request raises the
-//! attempt in the same write, as the policy would.
+//! Their requests bypass the proxies. The server is sometimes unreachable, so rejections and
+//! timeouts are ignored. No admission policies are installed, so an edit to a waiting request
+//! increments the attempt in the same write, as the policy would.
 
 use std::time::Duration;
 

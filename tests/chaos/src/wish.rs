@@ -1,4 +1,5 @@
-//! Draws what a program asks for in its claim: slots of one or two limits and sometimes a lock, or units for a rate.
+//! Generates random claim requests: slots from one or two limits and sometimes a lock, or units of
+//! a rate.
 
 use fastrand::Rng;
 use serde_json::{Value, json};

@@ -1,5 +1,7 @@
-//! A round of chaos, in which every kind of fault happens. Prints its seed. `SLUICE_SEED` repeats the same faults, and
-//! `SLUICE_CHAOS_SECONDS` sets how long they last.
+//! Runs one chaos round with every kind of fault, and prints its seed.
+//!
+//! Set `SLUICE_SEED` to reproduce the faults and `SLUICE_CHAOS_SECONDS` to change how long they
+//! last.
 #![cfg(test)]
 
 use std::path::Path;

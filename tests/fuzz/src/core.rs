@@ -1,8 +1,8 @@
-//! Gives the ledger arbitrary events. It must neither panic nor work without an end, and its records must agree with each
-//! other.
+//! Fuzzes the ledger with arbitrary events. The ledger must not panic or livelock, and its internal
+//! state must stay consistent.
 //!
-//! No server is behind the answers, so what the ledger grants may make no sense. Other tests judge the invariants, with
-//! servers that answer correctly. Here only the ledger's own records are checked.
+//! The responses do not come from a server, so the resulting grants may be meaningless. Other tests
+//! check the protocol invariants against well-behaved servers.
 
 use std::sync::Arc;
 

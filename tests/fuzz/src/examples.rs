@@ -1,4 +1,4 @@
-//! Good input, from which the tests make bad input.
+//! The seed corpus: valid inputs for the tests to mutate.
 
 /// For [`crate::input`]: the number of a parser, and text that it accepts.
 pub const INPUT: [(u8, &str); 8] = [

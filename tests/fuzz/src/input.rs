@@ -1,4 +1,4 @@
-//! Any input of users is either parsed or refused with a message.
+//! Fuzzes the parsers: any user input must either parse or be rejected with a message.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,13 @@
-//! Fuzz targets. A target takes any bytes, and panics if something is wrong.
+//! Fuzz targets. Each accepts arbitrary bytes and panics if a check fails.
 //!
-//! | target | what it tries |
+//! | target | covers |
 //! |---|---|
-//! | [`input`] | every parser of users' input: annotations, records, keys, and whole pods, claims, limits and locks |
-//! | [`core`] | the ledger, with events in any order and answers that contradict each other |
+//! | [`input`] | every parser of user input: annotations, records, keys, and whole pods, claims, limits and locks |
+//! | [`core`] | the ledger, with arbitrarily ordered events and contradictory responses |
 //!
-//! `cargo fuzz run input` and `cargo fuzz run core` run them with coverage, on a nightly toolchain. `cargo test` runs each for
-//! a short time on the stable one (`tests/short.rs`), with bytes that [`mutate`] makes from good examples.
+//! `cargo fuzz run input` and `cargo fuzz run core` run coverage-guided fuzzing on a nightly
+//! toolchain. On stable, `cargo test` runs each target briefly (`tests/short.rs`) with inputs that
+//! [`mutate`] derives from valid examples.
 
 pub mod examples;
 pub mod mutate;

@@ -1,4 +1,4 @@
-//! Makes input that is almost right: a good example with a few changes.
+//! Generates nearly valid input by applying a few mutations to a valid example.
 
 use fastrand::Rng;
 

@@ -1,4 +1,4 @@
-//! `cargo fuzz run core`: arbitrary events for the core.
+//! Entry point for `cargo fuzz run core`, which fuzzes the ledger with arbitrary events.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| sluice_fuzz::core(data));

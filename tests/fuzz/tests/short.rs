@@ -1,4 +1,5 @@
-//! Runs each target for a short time, on any toolchain. A failure prints its seed, and `SLUICE_SEED=n` runs only that seed.
+//! Runs each fuzz target briefly on any toolchain. A failure prints its seed; set `SLUICE_SEED=n`
+//! to run only that seed.
 #![cfg(test)]
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! What a test did by hand, so that the checker does not blame the product for it.
+//! Declares a test's manual interventions, so that the checker does not report them as violations.
 
 use std::collections::BTreeSet;
 

@@ -1,13 +1,16 @@
-//! Compares the times in which holders believed that they hold, by their own logs, with the server's history. At no time
-//! may more holders believe this, or run, than a limit has slots.
+//! Checks holders' logs against the server's history: the number of holders that are running or
+//! consider their lease valid must never exceed the limit's slots.
 //!
-//! A holder counts its lease by its own clock and does not tell the server when it stops, so the store does not show what
-//! it believes. Beliefs have times of the wall clock of the machine that the API server runs on. A running pod counts
-//! from the second after its gate opened to the first sign of its end, so each excess that is found is real. Nothing is
-//! promised of some holders, and they do not count: those that a Disabled limit let through uncounted; those that an
-//! operator released, from then on; and those whose claim is gone or revoked, when their limit is deleted or Disabled.
+//! A holder times its lease on its local clock and does not notify the server when it stops, so the
+//! store alone does not reveal its lease state. Log timestamps use the wall clock of the API
+//! server's host. A running pod counts from the second after its gate opened until the first sign
+//! of termination, so there are no false positives.
 //!
-//! Tested here.
+//! These holders have no guarantee and are not counted:
+//!
+//! - holders that a Disabled limit admitted without counting them;
+//! - holders that an operator released, from the release onward;
+//! - holders whose claim is deleted or revoked, when their limit is deleted or Disabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 

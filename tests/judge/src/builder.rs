@@ -1,29 +1,30 @@
-//! Writes histories for the tests of the checker. They keep the protocol, except for what a test leaves out or does
-//! twice. The builder judges nothing.
+//! A small DSL for building histories in the checker's tests.
 //!
-//! A history is a list of commands, on lines or between semicolons. Each is one write, or a few that belong together.
+//! Histories follow the protocol unless a test omits or repeats a step; the builder validates
+//! nothing. A script is a list of commands separated by newlines or semicolons. Each command
+//! produces one write or a few related writes.
 //!
-//! | command | what happens |
+//! | command | effect |
 //! |---|---|
-//! | `at 30` | what follows is stamped with this second since the start |
-//! | `limit gpu 2`, `lock db` | a limit of two slots, or a lock, is created and ends its recount |
-//! | `create gpu 2`, `floor gpu` | a limit is created, and no more; its recount begins with the token floor |
-//! | `pod a gpu=2`, `ungated a gpu` | a pod is created that asks for slots (`-`: for none), with our gate or without |
-//! | `claim a gpu` | a claim is created that asks for a slot (`-`: for none). Its lease is 20 s, its lock delay 5 s |
-//! | `write gpu -a +b` | one status write: the entry of `a` goes, and `b` gets a lease of one slot, or an exclusive one |
-//! | `write gpu +a(slots=2,token=7)` | a lease that says this |
-//! | `write gpu leases=a,b` | the leases become those that `a` and `b` had there last, with token 0 if they had none |
-//! | `open_gate a gpu db` | the gate of `a` opens, with a record of these leases; `gpu(token=7)` changes the record |
-//! | `send a gpu`, `arrive a` | the same in two steps |
-//! | `holder a gpu`, `claimant a gpu` | a pod, or a claim, is created and gets one slot |
-//! | `raise a`, `run a`, `finish a`, `fail a` | the attempt is raised; a pod runs, ends, is declared Failed without proof |
-//! | `renew a 3`, `give-back a`, `revoke a Expired` | what happens to a claim |
-//! | `release gpu a` | an operator frees the slots of `a` |
-//! | `ungate a`, `delete a` | the gate of `a` is removed without a record; `a` is deleted |
-//! | `by-hand` | the test itself made the last write, so the product is not blamed for it |
+//! | `at 30` | stamps subsequent writes with this offset from the start, in seconds |
+//! | `limit gpu 2`, `lock db` | creates a two-slot limit, or a lock, and completes its recount |
+//! | `create gpu 2`, `floor gpu` | only creates a limit; starts its recount with the token floor |
+//! | `pod a gpu=2`, `ungated a gpu` | creates a pod that requests slots (`-` for none), with or without our gate |
+//! | `claim a gpu` | creates a claim that requests a slot (`-` for none), with a 20 s lease and a 5 s lock delay |
+//! | `write gpu -a +b` | one status write: removes the entry of `a` and gives `b` a one-slot or exclusive lease |
+//! | `write gpu +a(slots=2,token=7)` | adds a lease with these fields |
+//! | `write gpu leases=a,b` | sets the leases to the last ones `a` and `b` had there, with token 0 if they had none |
+//! | `open_gate a gpu db` | opens the gate of `a` with a record of these leases; `gpu(token=7)` alters the record |
+//! | `send a gpu`, `arrive a` | like `open_gate`, in two steps |
+//! | `holder a gpu`, `claimant a gpu` | creates a pod, or a claim, and grants it one slot |
+//! | `raise a`, `run a`, `finish a`, `fail a` | increments the attempt; runs the pod; terminates it; marks it Failed without proof |
+//! | `renew a 3`, `give-back a`, `revoke a Expired` | renews, releases or revokes a claim |
+//! | `release gpu a` | releases the slots of `a` as an operator |
+//! | `ungate a`, `delete a` | removes the gate of `a` without a record; deletes `a` |
+//! | `by-hand` | attributes the last write to the test, so it is not reported as a violation |
 //!
-//! `field=value` sets a field: of the spec in a command that creates an object and in `edit`, of the status in `write`.
-//! For a pod, it sets one of our annotations, or the label `worker`.
+//! `field=value` sets a spec field in `edit` and in commands that create an object, and a status
+//! field in `write`. On a pod, it sets one of our annotations or the `worker` label.
 
 use std::collections::BTreeMap;
 

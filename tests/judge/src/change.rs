@@ -1,4 +1,4 @@
-//! What a write changed: the object before it and after it. Judges nothing.
+//! The state of an object before and after a write.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Lets every rule judge what each write changed.
+//! The history checker: applies every rule to each write.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! What the checker reads of one version of a claim. It follows
-//! the CRD's descriptions, and shares no code with the product.
+//! The checker's view of one version of a claim, written from the CRD descriptions independently of
+//! the product.
 
 use serde_json::Value;
 

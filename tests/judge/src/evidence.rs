@@ -1,4 +1,5 @@
-//! Decides when a holder has ended. Follows docs/internals/design.md 5.3, and shares no code with the product.
+//! Determines whether a holder has terminated. An independent implementation of
+//! docs/internals/design.md 5.3.
 
 use super::limit::Limit;
 use super::pod::Pod;

@@ -1,5 +1,7 @@
-//! Reads what a pod or a claim asks for. It follows docs/internals/design.md 2 and shares no code with the product's
-//! parser, so that it can find errors of that parser. It is small because it refuses with few words. Tested here.
+//! An independent parser for pod and claim requests (docs/internals/design.md 2).
+//!
+//! It shares no code with the product's parser, so it can expose bugs there. Terse error messages
+//! keep it small.
 
 use serde_json::Value;
 

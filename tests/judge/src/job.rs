@@ -1,6 +1,7 @@
-//! Reads a whole Job as if it were one pod, so that all rules about pods apply to it.
+//! Represents a whole Job as a single pod, so that all pod rules apply to it.
 //!
-//! Its gate is `suspend`, and its end is the condition that Kubernetes adds when all of its pods have ended. Tested here.
+//! `suspend` acts as the gate. The Job counts as terminated once it has the condition that
+//! Kubernetes adds after all of its pods have terminated.
 
 use serde_json::{Value, json};
 

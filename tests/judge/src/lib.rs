@@ -1,19 +1,22 @@
-//! Judges Sluice from outside: checks its invariants with nothing but the versions of objects.
+//! A black-box history checker that verifies Sluice's invariants from object versions alone.
 //!
-//! [`Judge`] takes one write after the other and says what is wrong with it; [`check`] does that with a whole [`History`].
-//! [`check_quiescent`] judges the end of a run whose faults are over. [`check_beliefs`] compares what holders believed with
-//! the history. [`History::story`] and [`History::summary`] are for people.
+//! [`HistoryChecker`] checks writes incrementally, and [`check`] checks a whole [`History`].
+//! [`check_quiescent`] checks the final state of a run after faults have stopped. [`check_beliefs`]
+//! compares holders' logs with the history. [`History::transcript`] and [`History::summary`]
+//! produce human-readable output.
 //!
-//! The simulation, the chaos tests and the tests on a real control plane all use this crate. It shares no code with the
-//! product, not even names of annotations or the grammar, and it has no IO and no clock: `sluice-testenv` reads histories
-//! from etcd. Times are the server's stamps on writes, in whole seconds. Any doubt counts in favour of the product. The
-//! simulation knows exact times. It also checks that a presumed end of a pod settles for `settleSeconds`.
+//! The simulation, the chaos tests and the tests on a real control plane all use this crate. It
+//! shares no code with the product, not even annotation names or the grammar. It has no IO and no
+//! clock; `sluice-testenv` reads histories from etcd. Times are the server's write timestamps in
+//! whole seconds, and ambiguity is resolved in favour of the product. The simulation has exact
+//! times, and also checks that a pod's presumed termination settles for `settleSeconds`.
 //!
-//! It takes for granted that the API server never gives two objects one uid, and that its clock goes back only at a restore.
-//! Names and sessions may repeat: a claim is known by its uid, and two holders that believe in one claim count as two.
+//! The checker assumes that the API server never reuses a UID and that its clock goes backwards
+//! only on a restore. Names and sessions may repeat: a claim is identified by its UID, and two
+//! holders that use the same claim count as two.
 //!
-//! Tested by wrong histories, at least one for each [`Invariant`], which must be caught under its number, and by right
-//! histories, which must pass.
+//! Each [`Invariant`] has at least one invalid test history that must be reported under its number.
+//! Valid histories must pass.
 //!
 //! ```
 //! use serde_json::json;

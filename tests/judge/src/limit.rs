@@ -1,4 +1,4 @@
-//! What the checker reads of one version of a limit or lock.
+//! The checker's view of one version of a limit or lock.
 
 use std::collections::BTreeSet;
 

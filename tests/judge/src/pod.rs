@@ -1,4 +1,4 @@
-//! What the checker reads of one version of a pod or a node.
+//! The checker's view of one version of a pod or node.
 
 use std::collections::BTreeMap;
 

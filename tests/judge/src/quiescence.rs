@@ -1,9 +1,10 @@
-//! Invariant 10: what must be true at the end of a run, when the faults are over and the controller has had time.
+//! Invariant 10 (liveness): the required final state once faults have stopped and the controller
+//! has had time to converge.
 //!
-//! The other invariants are about safety, and hold at every revision. This one is about progress, which
-//! only the end of a run can show. It reports a waiting request only if nothing explains its waiting:
-//! it fits, and no waiting request that shares a limit with it is ahead. Namespaces chosen by labels
-//! are not judged, because a history does not contain labels of namespaces.
+//! The other invariants are safety properties that hold at every revision; this one can only be
+//! checked at the end of a run. A waiting request is reported only if nothing explains the wait: it
+//! fits, and no waiting request that shares a limit is ahead of it. Namespaces selected by label
+//! are skipped, because histories do not include namespace labels.
 
 use super::assumptions::Assumptions;
 use super::checker::Report;

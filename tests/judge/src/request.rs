@@ -1,7 +1,7 @@
-//! What requests and statuses have in common: amounts, attempts, leases, and the record of a grant.
+//! Types shared by requests and statuses: amounts, attempts, leases and grant records.
 //!
-//! Reads JSON leniently, because a history may contain what people wrote
-//! by hand. What cannot be read is reported, never guessed. Tested here.
+//! JSON is parsed leniently, because a history may contain manual edits. Unparsable values are
+//! reported, never guessed.
 
 use std::fmt;
 

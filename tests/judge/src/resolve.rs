@@ -1,5 +1,5 @@
-//! Finds the limit or lock that serves an entry of a request: the one with its name or, if that is a family, the limit of
-//! the pod's worker. Tested through the rules.
+//! Resolves a request entry to the limit or lock with that name or, for a family, to the limit of
+//! the pod's worker.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! The stories of `tests/scenarios`, for the simulation and for a real control plane: their commands, and the outcome.
+//! Parses the scenarios in `tests/scenarios` into commands and expected outcomes, for the
+//! simulation and for a real control plane.
 //!
-//! The core has to repeat a transcript exactly. Elsewhere statuses are written at other times, so only the outcome is
-//! compared: who holds each limit, with which tokens, which pods may run, the phases of claims, and what people are told.
-//! Tested by the stories themselves, which two runners play.
+//! The core must reproduce a transcript exactly. The other two runners write statuses at different
+//! times, so they compare only the outcome: each limit's holders and tokens, the pods allowed to
+//! run, claim phases, and user-facing messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Which namespaces a history covers.
+//! The set of namespaces that a history covers.
 
 use std::collections::BTreeSet;
 

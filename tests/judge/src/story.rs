@@ -1,4 +1,5 @@
-//! A history as a story: one line for each write that changed anything, for messages of failed tests.
+//! Renders a history as a transcript for test failure messages, with one line per write that
+//! changed something.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! The figures of a history. The demo prints them at its end, and tests count writes with them.
+//! Summary statistics for a history. The demo prints them on exit, and tests use them to count
+//! writes.
 
 use std::collections::BTreeMap;
 use std::fmt;

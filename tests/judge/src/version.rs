@@ -1,6 +1,6 @@
-//! A history as plain data: versions of objects in the order in which etcd wrote them.
+//! A history as plain data: object versions in etcd write order.
 //!
-//! Knows the six kinds by name, and nothing else about them. Tested here and by everything that reads a history.
+//! This module knows the names of the six kinds but nothing about their contents.
 
 use std::collections::BTreeMap;
 use std::fmt;

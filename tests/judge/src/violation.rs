@@ -1,4 +1,4 @@
-//! What the checker found wrong.
+//! Invariants and their violations.
 
 use std::fmt;
 

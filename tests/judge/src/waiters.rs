@@ -1,4 +1,5 @@
-//! Finds requests that wait at the end of a history although they could be granted: pods and claims in one queue.
+//! Finds requests that are grantable but still waiting at the end of a history. Pods and claims
+//! share one queue.
 //!
 //! Tested through [`super::check_quiescent`].
 

@@ -1,6 +1,4 @@
-//! A possible holder: a pod or a claim at one revision, with what the judge has to remember of its past.
-//!
-//! Judges nothing. Tested through the rules.
+//! A candidate holder: a pod or claim at one revision, plus the earlier state that the rules need.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! The cluster at one revision of a history, with what the checker has to remember of the past.
+//! The cluster state at one revision of a history, plus the earlier state that the rules need.
 //!
-//! Takes versions one by one and returns what each changed; judges nothing. Tested through the rules.
+//! Applies versions in order and returns the change each one made.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

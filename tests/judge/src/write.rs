@@ -1,5 +1,5 @@
-//! One write as the judge reads it: the new version of an object. It is read from JSON as the API server stores it, or
-//! made of plain values, for tests that have no JSON.
+//! The checker's input: a new version of one object, parsed from the API server's stored JSON or
+//! built from plain values by tests that have no JSON.
 
 use serde_json::Value;
 

@@ -1,11 +1,12 @@
-//! Runs one configuration of a model and judges it.
+//! Runs the model checker on one configuration and verifies the result.
 //!
-//! The protocol must hold in every reachable state, and reach all that it says that it reaches. A `sometimes` property
-//! that no state fulfils is a failure, because what was not reached was not checked. A wrong variant must break the
-//! property that is documented for it, in exactly the documented number of steps.
+//! The protocol must hold in every reachable state. An unsatisfied `sometimes` property is also a
+//! failure, because a state that was never reached was never checked. A faulty variant must violate
+//! its documented property in exactly the documented number of steps.
 //!
-//! Stateright's search reports some path to a violation, not always the shortest: it stops at the end of a block, and a
-//! later find replaces an earlier one. So the search is repeated with a smaller depth, until it finds nothing any more.
+//! Stateright does not always report the shortest counterexample: it stops at the end of a block,
+//! and a later discovery replaces an earlier one. The search is therefore repeated with a smaller
+//! depth until it finds nothing.
 
 use std::fmt;
 use std::hash::Hash;

@@ -1,9 +1,10 @@
-//! Model `copies`: a program has one claim for several tasks, and gives back what it does not need.
+//! The `copies` model: a client shares one claim among several tasks and releases the slots it does
+//! not need.
 //!
-//! There are two slots. At first the program has both, and its tasks come and go. Other requests want
-//! one slot at a time. The program says in renewals how many slots it keeps. Each renewal arrives at
-//! any later time, perhaps more than once. Two controllers see the claim at any time, and reduce its
-//! lease. They ask for slots, and the program hears of that at any later time.
+//! There are two slots. The client initially holds both, and its tasks start and finish. Other
+//! requests need one slot at a time. Each renewal reports how many slots the client retains, and
+//! arrives at any later time, possibly more than once. Two controllers observe the claim at any
+//! time and shrink its lease. They also recall slots, which the client observes at any later time.
 
 use stateright::{Model, Property};
 

@@ -1,11 +1,13 @@
-//! Model `grant`: requests take slots from several limits, and any number of leaders do that for them.
+//! The `grant` model: any number of leaders grant requests that span several limits.
 //!
-//! Two rules are checked: leases come before the open gate, and an abort begins with the attempt. A leader writes a lease
-//! into every limit, each by compare-and-swap, and opens the gate when it has seen all of them. A grant that is left half
-//! done is aborted. One patch raises the attempt; it is decided at one time and arrives at another. Only a raised attempt
-//! makes leases garbage. Leaders that complete what another leader began are the subject of `resume`.
+//! It checks two rules: leases are written before the gate opens, and an abort starts by
+//! incrementing the attempt. A leader writes a lease to each limit by compare-and-swap and opens
+//! the gate once it has observed all of them. A partial grant is aborted with one patch that
+//! increments the attempt; sending and applying that patch are separate steps. Leases become
+//! garbage only after the increment. `resume` covers leaders that complete another leader's grant.
 //!
-//! Not in this model: edits, modes, re-creation of limits, ends without proof, tokens, the order of the queue.
+//! Not modelled: edits, modes, limit re-creation, termination without proof, tokens and queue
+//! order.
 
 use stateright::{Model, Property};
 

@@ -1,10 +1,11 @@
-//! Model `jobs`: whole Jobs, whose gate their users can close again (docs/internals/design.md 5.11).
+//! The `jobs` model: whole Jobs, whose gate users can close again (docs/internals/design.md 5.11).
 //!
-//! There are one slot and two Jobs. The controller sends a patch in one step, and the patch
-//! arrives in any later step, or never. Users edit the request of a waiting Job, apply its
-//! manifest again, suspend and resume a running one, and delete it while its pods run.
+//! There is one slot and two Jobs. The controller sends a patch in one step, and it arrives in any
+//! later step or never. Users edit a waiting Job's request, reapply its manifest, suspend and
+//! resume a running Job, and delete it while its pods are running.
 //!
-//! Several slots, several leaders and recounts are the subject of `pods`, in which a Job is a request like any other.
+//! `pods` covers multiple slots, multiple leaders and recounts; there, a Job is an ordinary
+//! request.
 
 use stateright::{Model, Property};
 

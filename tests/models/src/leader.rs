@@ -1,5 +1,5 @@
-//! The steps of leaders in the models `grant`, `resume` and `recreate`: the recovery table of docs/internals/design.md
-//! 5.1. Leaders decide here. The server's part is in `world`.
+//! Leader transitions for the `grant`, `resume` and `recreate` models, following the recovery table
+//! in docs/internals/design.md 5.1. The server side is in `world`.
 
 use crate::leases::{Lease, Leases, Limit, Request, Set};
 use crate::world::{POOLS, Phase, Plan, REQUESTS, Rules, Scope, Step, World, Write, Wrong};

@@ -1,5 +1,4 @@
-//! Small sets that make a state cheap to copy, compare and hash: the leases of one limit, and sets of small numbers. They
-//! contain data only, and decide nothing.
+//! Compact sets of leases and of small integers, which keep states cheap to copy, compare and hash.
 
 use std::fmt;
 

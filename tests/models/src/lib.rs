@@ -1,16 +1,17 @@
-//! Small worlds of Sluice's protocol, searched exhaustively.
+//! Exhaustive model checking of Sluice's protocol on small instances.
 //!
-//! Each model says in a few hundred lines what leaders, users and the API server may do next. A search visits every state
-//! that this can lead to, in every order. It checks the invariants of docs/internals/design.md 5.2. Each model also has
-//! variants in which one rule is wrong on purpose. They must fail, in exactly the number of steps that configurations.tsv
-//! documents: a model that cannot fail shows nothing.
+//! Each model specifies, in a few hundred lines, the possible actions of leaders, users and the API
+//! server. The search explores every interleaving and checks the invariants in
+//! docs/internals/design.md 5.2. To show that it can fail, each model also has variants with one
+//! deliberately broken rule. These must fail in exactly the number of steps listed in
+//! configurations.tsv.
 //!
-//! This crate shares no code with the ledger, and never runs it. It checks the
-//! design, in the words of the code (lease, attempt, gate, raise, recount, open). The
-//! ledger's tests and the simulation check that the code does what the design says.
+//! This crate shares no code with the ledger and never runs it. It verifies the design, using the
+//! code's terminology (lease, attempt, gate, raise, recount, open). The ledger's tests and the
+//! simulation verify that the code implements the design.
 //!
-//! `cargo test -p sluice-models` runs all small configurations, `cargo run --release -p sluice-models`
-//! any of them.
+//! `cargo test -p sluice-models` runs all small configurations.
+//! `cargo run --release -p sluice-models` can run any configuration.
 
 mod check;
 mod copies;

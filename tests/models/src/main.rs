@@ -1,4 +1,4 @@
-//! `sluice-models`: searches configurations of the models and prints what was found.
+//! The `sluice-models` binary: checks model configurations and prints the results.
 
 use std::process::ExitCode;
 

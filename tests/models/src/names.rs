@@ -1,15 +1,16 @@
-//! Model `names`: two processes create claims, and find claims that exist already.
+//! The `names` model: two processes create claims and encounter name conflicts.
 //!
-//! Each process wants an exclusive lock. It creates a claim, and the answer may be lost. If a claim of that name exists, the
-//! process has to decide whether its own create has made it. A process may also give up, and see claims of its session that
-//! nothing follows any more.
+//! Each process requests an exclusive lock. It creates a claim, and the response may be lost. If a
+//! claim with that name exists, the process must decide whether its own request created it. A
+//! process may also give up, and may find orphaned claims from its session.
 //!
-//! Names, sessions and wishes of the two may be equal in any combination: a forked child has the session of its parent, and
-//! users choose names. One combination is left out, because nothing can tell the two apart: both have one name, one session
-//! and one wish, and answers are lost. Names from the kernel's randomness exclude it, unless a machine is copied while a
-//! create is on its way. What happens then is the subject of `lease`.
+//! The two processes may share a name, session and request in any combination, because a forked
+//! child inherits its parent's session and users choose names. One case is excluded because the
+//! processes are indistinguishable: all three are equal and responses are lost. Names generated
+//! from kernel randomness rule this out, unless a machine is cloned while a create is in flight.
+//! `lease` covers that case.
 //!
-//! A granted claim stays granted until it is released. Time and renewals are the subject of `lease`.
+//! A claim stays granted until it is released. `lease` also covers time and renewals.
 
 use stateright::{Model, Property};
 

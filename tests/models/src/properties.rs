@@ -1,4 +1,4 @@
-//! Names of what the models check, with the numbers of the invariants in docs/internals/design.md 5.2.
+//! Names of the checked properties, numbered after the invariants in docs/internals/design.md 5.2.
 
 /// Nothing is granted beyond the slots.
 pub(crate) const FITS: &str = "invariant 1: leases fit the slots";

@@ -1,10 +1,12 @@
-//! Model `recreate`: a limit is deleted and created again while leaders grant its slots and pods hold them.
+//! The `recreate` model: a limit is deleted and re-created while leaders grant its slots and pods
+//! hold them.
 //!
-//! The new incarnation knows no pod. Before it grants, a leader recounts (docs/internals/design.md
-//! 5.4): it lists the requests, raises the attempt of every gated one that names the limit, and counts
-//! all running pods. The list, each raised attempt and the write that counts the pods are separate
-//! steps. Two leaders may recount at the same time, and crash. Patches from the time of the former
-//! incarnation may open gates at any time. Limit 0 is re-created. All else is as in `resume`.
+//! The new incarnation starts with no holders, so a leader recounts before granting
+//! (docs/internals/design.md 5.4). It lists the requests, increments the attempt of every gated
+//! request that names the limit, and counts all running pods. The list, each increment and the
+//! final write are separate steps. Two leaders may recount concurrently, and may crash. Patches
+//! sent during the previous incarnation may open gates at any time. Limit 0 is the one re-created;
+//! everything else is as in `resume`.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,9 @@
-//! Model `resume`: a leader completes a grant that another leader began.
+//! The `resume` model: a leader completes a grant that another leader started.
 //!
-//! Leaders follow the recovery table of docs/internals/design.md 5.1. Some leases of the current attempt are durable. If
-//! the rest fits, the leader writes the rest and opens the gate; if not, it aborts. Any number of leaders may do this at
-//! the same time, and the first one may wake up at any time. All else is as in `grant`.
+//! Leaders follow the recovery table in docs/internals/design.md 5.1. Some leases of the current
+//! attempt are durable. If the remaining leases fit, the leader writes them and opens the gate;
+//! otherwise it aborts. Any number of leaders may do this concurrently, and the original leader may
+//! resume at any time. Everything else is as in `grant`.
 
 use crate::check::{Configuration, Searched, Size, words};
 use crate::grant::{Grant, scope, three_requests, two_requests};

@@ -1,14 +1,15 @@
-//! Model `reuse`: programs use a claim for one task after the other, until the controller asks for it.
+//! The `reuse` model: clients reuse a claim for successive tasks until the controller recalls it.
 //!
-//! There are one slot and two programs. Each program has two tasks that always have more to do, and one claim at a time.
-//! The controller takes the slot for a claim, grants the claim, asks for it when the other program waits, and frees the
-//! slot. A program sees grants and recalls at any later time. Its release arrives at any later time.
+//! There is one slot and two clients. Each client has two tasks that always have more work, and one
+//! claim at a time. The controller takes the slot for a claim, grants the claim, recalls it when
+//! the other client is waiting, and frees the slot. Grants, recalls and releases are delivered
+//! after an arbitrary delay.
 //!
-//! A program may end without a release. A process of the same machine then knows that it has ended, and releases its claim.
-//! A program that is stopped looks the same from afar, but goes on later: between two steps, any time may pass.
+//! A client may exit without releasing. Another process on the same host then detects the exit and
+//! releases the claim. To a remote observer, a paused client is indistinguishable from a dead one,
+//! but it resumes later: any amount of time may pass between two steps.
 //!
-//! What renewals, expiry and other leaders do to a claim is the
-//! subject of `lease`: a reused claim is held like any other.
+//! A reused claim is held like any other, so `lease` covers renewals, expiry and competing leaders.
 
 use stateright::{Model, Property};
 

@@ -1,17 +1,17 @@
-//! What the models `grant`, `resume` and `recreate` share: statuses, requests, plans of leaders, writes in flight, and
-//! what the API server does with them. What leaders do is in `leader`.
+//! State shared by the `grant`, `resume` and `recreate` models: statuses, requests, leader plans,
+//! in-flight writes and API server behaviour. Leader behaviour is in `leader`.
 //!
-//! Any number of leaders act, and up to two at a time carry out a plan. No controller
-//! is ever told that another one leads. A write is sent (decided) in one step, and
-//! arrives in any later one, even after its sender has forgotten it, or never.
+//! Any number of leaders act, and up to two execute a plan concurrently. No controller ever learns
+//! that another is the leader. A write is decided and sent in one step. It arrives in any later
+//! step, even after its sender has forgotten it, or never.
 //!
-//! A state does not have each `resourceVersion`, but only the fact that matters: a status write in flight was computed
-//! from the present version. As soon as another write of that status arrives, the server would always refuse the older
-//! write, so it is dropped. This keeps the states few and the number of writes unbounded. Only the attempts and the
-//! writes in flight at the same time are bounded.
+//! `resourceVersion` is abstracted to one fact: an in-flight status write was computed from the
+//! current version. Once another write to that status is applied, the server would always reject
+//! the older write, so it is dropped. This keeps the state space small without bounding the total
+//! number of writes. Only attempts and concurrent in-flight writes are bounded.
 //!
-//! An answer is not a message of its own. A leader learns that its lease is durable when it sees the lease, in an answer
-//! or in a read, and may act on that at any later time.
+//! Responses are not separate messages. A leader learns that its lease is durable by observing it
+//! in a response or a read, and may act on that at any later time.
 
 use crate::leases::{Attempt, Lease, Leases, Limit, Request, Set};
 

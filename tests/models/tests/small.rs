@@ -1,4 +1,5 @@
-//! Checks that every small configuration shows what it has to show, and that the documented numbers are right.
+//! Checks that every small configuration produces its expected result and matches the documented
+//! numbers.
 
 use std::sync::Mutex;
 use std::thread;

@@ -1,4 +1,5 @@
-//! Directed runs about caches: a watch lags, so the cache of a controller is wrong. Listed in [`crate::orders`].
+//! Directed runs in which a lagging watch leaves a controller's cache stale. Listed in
+//! [`crate::directed`].
 
 use sluice::api::names;
 use sluice::controller::transport::Kind;

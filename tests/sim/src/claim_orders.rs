@@ -1,4 +1,4 @@
-//! Directed runs about claims: promises to processes that are not about safety. Listed in [`crate::orders`].
+//! Directed runs for claim guarantees other than safety. Listed in [`crate::directed`].
 
 use sluice::api::claim::{ClaimPhase, ClaimSlots, SlotClaimSpec};
 use sluice::controller::transport::Kind;

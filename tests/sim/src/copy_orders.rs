@@ -1,7 +1,7 @@
-//! Directed runs about processes that have something of another one, and about slots that are kept. Listed in
-//! [`crate::orders`].
+//! Directed runs for processes that share identity with another, and for idle slots retained for
+//! reuse. Listed in [`crate::directed`].
 //!
-//! Whether too many work is judged by [`crate::check`], as in every run. Here it is only brought about.
+//! These runs only set up each situation. [`crate::check`] detects over-admission, as in every run.
 
 use sluice::api::claim::SlotClaimSpec;
 

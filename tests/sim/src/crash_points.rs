@@ -1,7 +1,9 @@
-//! Tests all crash points: every write of every workload meets every fate. Pairs of crash points are tested by sample.
+//! Exhaustive crash-point testing: injects every failure mode at every write of every workload.
+//! Pairs of crash points are sampled.
 //!
-//! A workload is a small cluster without other faults. It is run once undisturbed to count its writes, then once for each
-//! write and fate, healed, and judged as every simulation is.
+//! A workload is a small cluster with no other faults. It runs once undisturbed to count its
+//! writes, then once per write and failure mode. Each run is healed and checked like any other
+//! simulation.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! Lets several threads work on one list. Each run of the simulation stays in one thread; the threads share only the
-//! position in the list. Every test with many threads tests this.
+//! A minimal thread pool that processes a list in parallel. Each simulation run stays on one
+//! thread; the threads share only the list index.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,5 +1,5 @@
-//! The modelled server without a simulated world: every call is served immediately. For the contract tests, which run the
-//! same bodies against it and against a real control plane.
+//! A transport that serves every call immediately from the modelled server, without a simulated
+//! world. The contract tests run against both this and a real control plane.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,7 +1,8 @@
-//! Directed runs in which something changes while a controller's write is on its way. The write has to test the state that
-//! it was decided from. Listed in [`crate::orders`].
+//! Directed runs in which state changes while a controller's write is in flight. Listed in
+//! [`crate::directed`].
 //!
-//! Nothing here depends on latencies: the change comes after the controller has sent the write and before the server
+//! The write must be conditional on the state it was decided from. These runs do not depend on
+//! latency: the change always happens after the controller sends the write and before the server
 //! receives it.
 
 use serde_json::json;

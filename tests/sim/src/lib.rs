@@ -1,13 +1,14 @@
-//! Deterministic simulation of Sluice.
+//! Deterministic simulation testing for Sluice.
 //!
-//! The code that runs in a cluster, `sluice::controller::run` with the ledger in it, runs here several times over one
-//! modelled API server ([`server`]), each in a runtime of its own ([`process`]), behind the same trait as in a cluster
-//! ([`transport`]). Time is virtual, one thread does everything, and all chance comes from one seed ([`dice`]): a run that
-//! fails is repeated exactly. What is durable is judged after every event by [`check`], which knows nothing of the
-//! controllers. [`world`] is everything else: people, kubelets, the network, and what goes wrong with them.
+//! Several instances of the production controller (`sluice::controller::run`, including the ledger)
+//! run against one modelled API server ([`server`]). Each has a dedicated runtime ([`process`]) and
+//! uses the same trait as in a cluster ([`transport`]). Time is virtual, execution is
+//! single-threaded, and all randomness derives from one seed, so a failing run replays
+//! exactly. After every event, [`check`] verifies the durable state without access to controller
+//! internals. [`world`] simulates everything else: users, kubelets, the network and their faults.
 //!
-//! This crate never waits for real time, never opens a socket and is never published. It is tested by `tests/`: seeds that
-//! are run twice, seeded bugs that must be caught, and the server's contract.
+//! This crate never waits on real time, never opens a socket and is not published. `tests/` covers
+//! determinism, detection of seeded bugs and the server's contract.
 
 pub mod bugs;
 mod cache_orders;

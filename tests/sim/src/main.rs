@@ -1,4 +1,5 @@
-//! `sluice-sim`: runs seeds for as long as one likes, replays one, runs the seeded bugs, walks all crash points.
+//! The `sluice-sim` binary: runs any number of seeds, replays one seed, runs the seeded bugs or
+//! tests all crash points.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Runs many seeds on all cores and sums up the results.
+//! Runs a batch of seeds on all cores and aggregates the results.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

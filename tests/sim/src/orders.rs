@@ -1,7 +1,9 @@
-//! Directed runs. Each is a small cluster without faults, and its name is a sentence that has to be true.
+//! Directed runs: scripted tests on a small fault-free cluster, each named after the property it
+//! asserts.
 //!
-//! They cover what seldom happens by chance, and what a judge of single versions cannot see, such as the order of grants.
-//! Runs that a story can express are in `tests/scenarios`, and [`crate::stories`] plays them.
+//! They cover situations that random runs rarely reach, and properties that per-version checks
+//! cannot detect, such as grant order. Runs that can be expressed as scenarios are in
+//! `tests/scenarios`, and [`crate::scenarios`] executes them.
 
 use sluice::api::names;
 use sluice::ledger::{LimitSpec, Uid};

@@ -1,7 +1,9 @@
-//! One controller process: the real `controller::run` in a runtime of its own, whose clock the world moves.
+//! A simulated controller process: the real `controller::run` on a dedicated runtime whose clock
+//! the world advances.
 //!
-//! A process runs only inside [`Process::run`], which returns when nothing is left to do at this moment of its clock.
-//! Killing a process drops the runtime with all its tasks, wherever they are.
+//! A process executes only inside [`Process::run`], which returns once it is idle at the current
+//! instant. Killing a process drops the runtime, which cancels all of its tasks wherever they are
+//! suspended.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Poll, Waker};

@@ -1,4 +1,4 @@
-//! Runs one seed, and explains a failure.
+//! Runs one seed and explains any failure.
 
 use crate::check::Violation;
 use crate::world::plan::Plan;

@@ -1,5 +1,8 @@
-//! Plays the stories of `tests/scenarios` about pods, limits and locks in the simulation, several times with other
-//! latencies. After each scene the cluster has to reach the state in the transcript, and every change is judged.
+//! Runs the pod, limit and lock scenarios from `tests/scenarios` in the simulation, several times
+//! with different latencies.
+//!
+//! After each scene, the cluster must reach the state in the transcript. Every change is also
+//! checked against the invariants.
 
 use std::collections::BTreeSet;
 use std::path::Path;

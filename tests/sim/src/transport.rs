@@ -1,6 +1,6 @@
-//! The simulated transport: every call becomes a message in a mailbox and waits for its answer.
+//! The simulated transport: each call posts a message to a mailbox and waits for the response.
 //!
-//! The transport decides nothing and knows no time. The world takes the messages out and delivers them.
+//! The transport has no logic and no clock. The world drains the mailbox and delivers the messages.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

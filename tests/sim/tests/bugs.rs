@@ -1,8 +1,8 @@
-//! Checks that the simulation notices errors: every seeded bug is caught by the test that `tests/sim/bugs.txt` names for it.
+//! Checks that every seeded bug is caught by the test that `tests/sim/bugs.txt` lists for it.
 //!
-//! Only the listed seeds and runs are tried, so nothing here depends on luck. After a change of the code a seed may do
-//! something else. So each bug has several seeds, of which one is enough, or a directed run. This command shows others:
-//! `cargo run -p sluice-sim -- bugs --search 20`.
+//! Only the listed seeds and runs are used, so the result is deterministic. A code change can alter
+//! a seed's behaviour, so each bug has either a directed run or several seeds, of which one must
+//! catch it. To find more seeds, run `cargo run -p sluice-sim -- bugs --search 20`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,8 @@
-//! The modelled server's contract. The same test bodies run against the model and against a real control plane, so that what
-//! the simulation proves is true for the real server.
+//! Contract tests for the modelled server.
 //!
-//! A test body uses a [`Site`]: the transport of a controller, and what people do around it.
+//! The same tests run against the model and a real control plane, so that simulation results carry
+//! over to the real server. Each test uses a [`Site`], which provides a controller's transport and
+//! user operations.
 
 use futures::StreamExt as _;
 use sluice::controller::transport::{Address, Failure, Kind, Object, Watched};

@@ -1,4 +1,5 @@
-//! Tests of the simulation, in one program: those that compare it with a real server mostly wait.
+//! The simulation's integration tests. They share one binary because the comparisons with a real
+//! server spend most of their time waiting.
 #![cfg(test)]
 
 mod bugs;

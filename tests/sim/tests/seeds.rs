@@ -1,5 +1,5 @@
-//! Runs some seeds in every test run. Also checks that the simulation can be trusted: it repeats exactly and reaches
-//! everything that it should. `bugs.rs` checks that it notices errors.
+//! Runs a sample of seeds, and checks that the simulation is deterministic and reaches its coverage
+//! targets. `bugs.rs` checks that it detects bugs.
 
 use sluice_sim::crash_points;
 use sluice_sim::many::{Batch, run_many};

@@ -1,7 +1,7 @@
-//! The four processes of a control plane and the flags each is started with.
+//! The four control plane components and their command-line flags.
 //!
-//! The flags are the smallest set that runs real Jobs and Deployments on fake nodes; they never turn on
-//! APIs or feature gates that a cluster does not have by default, so what passes here passes there.
+//! The flags are the minimum needed to run real Jobs and Deployments on fake nodes. They never
+//! enable non-default APIs or feature gates, so results carry over to a default cluster.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

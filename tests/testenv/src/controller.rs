@@ -1,5 +1,6 @@
-//! A controller inside this process, for demos and tests that are not about the controller itself. It is behind the feature
-//! of the same name, so that the rest of this crate compiles without Sluice.
+//! An in-process controller for demos and tests that do not target the controller itself.
+//!
+//! Requires the `controller` feature, so that the rest of this crate compiles without Sluice.
 
 use std::path::Path;
 

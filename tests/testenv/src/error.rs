@@ -1,4 +1,4 @@
-//! What can go wrong when a test control plane is built, started or driven.
+//! Errors from building, starting or operating a test control plane.
 
 use std::path::PathBuf;
 use std::process::ExitStatus;

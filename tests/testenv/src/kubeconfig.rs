@@ -1,4 +1,4 @@
-//! Kubeconfigs for any user, and client configurations under the rules of the tests.
+//! Builds kubeconfigs for any user, and client configurations for tests.
 
 use std::path::Path;
 use std::time::Duration;

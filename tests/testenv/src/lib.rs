@@ -1,10 +1,10 @@
-//! A real Kubernetes control plane for tests: etcd, kube-apiserver, kube-controller-manager and kube-scheduler as
-//! processes of the test, and fake nodes on which the pods they schedule run.
+//! A real Kubernetes control plane for tests. Runs etcd, kube-apiserver, kube-controller-manager
+//! and kube-scheduler as child processes, with fake nodes for the scheduled pods.
 //!
-//! Only the kubelets are simulated. The crate never skips a test: if no control plane can be started, the test fails with a
-//! sentence that says how to get one. The crate has tests of its own, in `tests/`.
+//! Only the kubelets are simulated. Tests are never skipped: if no control plane can be started,
+//! the test fails with a message that explains how to get one.
 //!
-//! # The API in a page
+//! # API overview
 //!
 //! ```no_run
 //! use sluice_testenv::{Component, ControlPlane, FakeNodes, NodeOptions, Options, RUN_FOR};
@@ -15,30 +15,30 @@
 //! let (plane, nodes) = ControlPlane::shared_with_nodes().await; // node-1, node-2, node-3
 //! let namespace = plane.namespace("queue").await?;
 //!
-//! // Clients belong to the runtime that asks for them, and never repeat a request by themselves.
+//! // Clients are tied to the runtime that created them, and never retry automatically.
 //! let admin: kube::Client = plane.client();
 //! let alice = plane.client_as("alice", &["developers"])?;
 //! let robot = plane.client_for_service_account(&namespace, "default").await?;
 //!
-//! // Kubeconfigs for processes; a kubectl of the server's version with the admin's.
+//! // Kubeconfigs for subprocesses. kubectl matches the server version and runs as the admin.
 //! let path = plane.kubeconfig();
 //! let path = plane.kubeconfig_as("alice", &["developers"])?;
 //! let path = plane.kubeconfig_for_service_account(&namespace, "default").await?;
 //! let output = plane.kubectl(&["get", "pods", "-n", &namespace])?.output();
 //! let helm = sluice_testenv::assets::helm().await?;
-//! plane.install_crds().await?; // those of this tree
+//! plane.install_crds().await?; // the CRDs in this tree
 //!
-//! // What the server counted, and what etcd holds: JSON under /registry, every revision since the first.
+//! // Server metrics, and etcd, which retains every revision as JSON under /registry.
 //! let requests = plane.api_requests().await?; // (verb, resource, subresource) -> number
 //! let text = plane.metrics(Component::Scheduler).await?;
 //! let etcd = plane.etcd_url();
 //!
-//! // A pod with annotation RUN_FOR ("500ms") ends by itself, others run until they are deleted: see `kubelet`.
-//! nodes.fail_like_pod_gc(&namespace, "pod").await?; // Failed, its containers still said to run
-//! nodes.force_delete(&namespace, "pod").await?; // gone at once, its process would live on
+//! // Pods run until deleted, unless annotated with RUN_FOR ("500ms"). See `kubelet`.
+//! nodes.fail_like_pod_gc(&namespace, "pod").await?; // Failed, containers still reported running
+//! nodes.force_delete(&namespace, "pod").await?; // removed immediately; its process would survive
 //!
-//! // A test that hurts components or nodes, or wants another version, has a control plane of its own. Dropping it ends
-//! // everything; so does the end of the test process, SIGKILL included.
+//! // To inject faults or use another version, start a dedicated control plane. It shuts down on
+//! // drop or when the test process exits, even on SIGKILL.
 //! let own = ControlPlane::start(Options::default().emulated_version("1.35")).await?;
 //! let nodes = FakeNodes::start(&own, &["node-1"], NodeOptions::default()).await?;
 //! own.kill(Component::ApiServer)?; // SIGKILL
@@ -46,15 +46,16 @@
 //! own.restart(Component::ControllerManager).await?;
 //! own.pause(Component::Etcd)?; // SIGSTOP
 //! own.resume(Component::Etcd)?;
-//! own.compact(own.revision().await?).await?; // etcd forgets; a `history::Recording` read it before
+//! own.compact(own.revision().await?).await?; // catch up any `history::Recording` first
 //! let backup = own.snapshot()?;
-//! own.restore(&backup).await?; // everything is killed, and comes back with the store as it was
+//! own.restore(&backup).await?; // kills all components and restarts them from the backup
 //! nodes.stop_answering("node-1").await?; // and resume, delete, add, mark_out_of_service
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Logs are in [`ControlPlane::directory`]. If a test panics, it prints this directory, which is then kept.
+//! Logs are in [`ControlPlane::directory`]. If a test panics, the directory is retained and its
+//! path is printed.
 
 pub mod assets;
 pub mod history;

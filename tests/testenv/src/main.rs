@@ -1,5 +1,7 @@
-//! `cargo run -p sluice-testenv -- up`: a control plane with three fake nodes for a person to try things on.
-//! `-- build` only builds what is missing.
+//! The `sluice-testenv` binary.
+//!
+//! `cargo run -p sluice-testenv -- up` starts a control plane with three fake nodes for manual
+//! testing. `-- build` only builds missing binaries.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Reads what the tests count from a component's metrics in the Prometheus text format.
+//! Parses the counters that tests need from a component's Prometheus text metrics.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Starts the page of `sluice ui` for tests and demos that open it. Tested by `tests/it/cli/ui.rs`.
+//! Starts the `sluice ui` server for tests and demos. Tested by `tests/it/cli/ui.rs`.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;

@@ -1,7 +1,8 @@
-//! A certificate authority for one run, and the certificates and keys the components and the admin need.
+//! A per-run certificate authority that issues certificates and keys for the components and the
+//! admin.
 //!
-//! Nothing here is fit for production: certificates do not expire during a test, and the keys lie in the
-//! run's directory. Everything is P-256, service account tokens included.
+//! Not suitable for production: certificates do not expire during a test, and keys are stored in
+//! the run directory. All keys are P-256, including the one for service account tokens.
 
 use std::fs;
 use std::path::Path;

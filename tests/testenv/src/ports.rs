@@ -1,9 +1,10 @@
-//! Ports of a run. A port is free when it is taken, and kept for the whole run, so that a component restarts on the same
-//! port.
+//! Port allocation. A port is free when allocated and stays reserved for the whole run, so that a
+//! component can restart on it.
 //!
-//! It is not enough to ask the kernel for port 0 and close the socket: while a component is down, another process could get
-//! the same port. So each port is held by a file lock, which a crash releases. The ports are below the kernel's ephemeral
-//! range, so that no outgoing connection takes one.
+//! Binding port 0 and closing the socket is not enough, because another process could take the port
+//! while the component is down. Each port is instead reserved with a file lock, which is released
+//! on a crash. Ports are below the kernel's ephemeral range, so outgoing connections never take
+//! them.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

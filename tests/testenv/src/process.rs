@@ -1,8 +1,8 @@
-//! Processes that end with this process, and the processes of components, which can be stopped, killed, paused and started
-//! again.
+//! Child process management: stops, kills, pauses and restarts components.
 //!
-//! A process ends with this process even if this one is killed. The multi-call binary watches the process named in
-//! `SLUICE_TESTENV_PARENT`. Other programs do not, and paused ones cannot, so a [`Guard`] kills them.
+//! Children exit with this process, even if it is killed. The multi-call binary monitors the
+//! process named in `SLUICE_TESTENV_PARENT`. Other binaries do not, and paused processes cannot, so
+//! a [`Guard`] kills them.
 
 use std::ffi::OsString;
 use std::fs::File;

@@ -1,8 +1,9 @@
-//! The directory of one run: logs, certificates, kubeconfigs and etcd's data.
+//! The per-run directory for logs, certificates, kubeconfigs and etcd data.
 //!
-//! The directory is removed when the run ends well. If a test panicked or a component died, it is kept and named on stderr.
-//! A run that was killed cannot clean up. So the next run removes the directories of dead runs, except for the last few that
-//! were marked to be kept. A run is dead when its lock is free, because the kernel releases the lock with the process.
+//! The directory is removed after a successful run. If a test panicked or a component died, it is
+//! retained and its path is printed to stderr. A killed run cannot clean up, so the next run
+//! removes the directories of dead runs, except the last few marked for retention. A run is dead if
+//! its lock is free, because the kernel releases the lock when the process exits.
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! Waiting for a condition, with a deadline.
+//! Polls a condition until a deadline.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,6 +1,7 @@
-//! Tests the recorder against a real control plane: it finds every version, even those that only etcd still has.
+//! Tests that the recorder finds every version on a real control plane, including those that only
+//! etcd still has.
 //!
-//! The test plays the controller itself, so that it knows every version that must be found.
+//! The test acts as the controller, so it knows exactly which versions to expect.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Tests of the test environment, in one program: they mostly wait for control planes.
+//! The test environment's integration tests. They share one binary because they spend most of their
+//! time waiting for control planes.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! Tests what other tests do not notice: the `up` command, that no control plane leaves anything running, and what is said when
-//! one does not start.
+//! Tests behaviour that other suites do not cover: the `up` command, process cleanup and startup
+//! error messages.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;

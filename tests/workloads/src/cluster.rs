@@ -1,4 +1,5 @@
-//! The modelled API server with network latency and a finite write throughput, and the real controller on it.
+//! A simulated cluster: the real controller on the modelled API server, with network latency and
+//! finite write throughput.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the tasks and the API server observed during one run.
+//! Observations recorded by the tasks and the API server during one run.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Draws the faults of requests and watches from the seed, by weights.
+//! Seeded, weighted selection of request and watch faults.
 
 use std::time::Duration;
 

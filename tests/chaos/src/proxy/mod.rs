@@ -1,9 +1,9 @@
-//! A proxy between one controller and the real API server. It passes everything on, except for the faults that the seed
-//! chooses.
+//! A fault-injecting proxy between one controller and the real API server.
 //!
-//! Each controller has a proxy, which sends the requests as a user of its own, so the server can tell the controllers apart.
-//! The proxy never makes up the state of an object. Its own answers only say that the server refused or failed, and events
-//! are left out but never invented. Tested in `tests.rs`, against a real control plane, and in the modules.
+//! Each controller has a dedicated proxy that authenticates as a distinct user, so the server can
+//! distinguish the controllers. The proxy never fabricates object state: the only responses it
+//! generates are rejections and failures, and it may drop events but never invents them. `tests.rs`
+//! tests it against a real control plane.
 
 mod fault;
 mod state;

@@ -1,4 +1,4 @@
-//! What the connections of one proxy share.
+//! State shared by all connections of one proxy.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

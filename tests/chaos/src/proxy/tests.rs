@@ -1,4 +1,5 @@
-//! Tests each fault against a real API server: what the client sees, and what happened to its request.
+//! Tests each proxy fault against a real API server, checking the client's result and the effect on
+//! the server.
 
 use std::time::Duration;
 

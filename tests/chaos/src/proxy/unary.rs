@@ -1,4 +1,4 @@
-//! Requests with a single answer, and their faults.
+//! Fault injection for unary (non-watch) requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The proxy's connection to the API server, as a user of its own. It never repeats a request that the server may have seen.
+//! The proxy's connection to the API server, authenticated as a dedicated user. Never retries a
+//! request that the server may have received.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Watches. Each line is one event. It is passed on, delayed, left out or broken off.
+//! Fault injection for watch streams. Each line is one event, which is forwarded, delayed, dropped
+//! or interrupted.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Invariant 9: each status write names the write that it was computed from.
+//! Invariant 9: each status write identifies the write it was computed from.
 
 use super::Rule;
 use crate::change::Change;

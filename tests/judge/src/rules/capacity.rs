@@ -1,5 +1,5 @@
-//! Invariants 1 and 2: the holders in a status fit beside what is used outside Sluice, or the write granted nothing; and each
-//! holder has one entry.
+//! Invariants 1 and 2: the holders in a status plus external usage fit the capacity, unless the
+//! write granted nothing, and each holder has exactly one entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,10 @@
-//! Invariant 4 for claims: when the lease of a claim may be removed.
+//! Invariant 4 for claims: the conditions under which a claim's lease may be removed.
 //!
-//! A claim that waits first gives its attempt up. A claim that was granted gives its slots back (`release`), or loses
-//! them by a durable `Revoked`. If its holder may not know of that, or the claim is deleted, the slots stay until no
-//! holder can believe any more that it holds them. Times are the server's and never later than the real ones, so a lease
-//! that is reported really went too early.
+//! A waiting claim must abandon its attempt first. A granted claim either releases its slots
+//! (`release`) or loses them through a durable `Revoked`. If the holder may be unaware of the
+//! revocation, or the claim is deleted, the slots stay reserved until no holder can still consider
+//! its lease valid. Server timestamps are never later than the real time, so a reported lease
+//! really was removed too early.
 
 use crate::change::LimitChange;
 use crate::claim::Phase;

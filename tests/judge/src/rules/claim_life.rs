@@ -1,8 +1,11 @@
-//! Invariants 6, 8 and 12 for claims: phases go forwards, and final ones stay. Attempt, `seq` and `release` never go
-//! back. The terms of a grant never change, and no claim is taken away before its lease allows it.
+//! Invariants 6, 8 and 12 for claims: the claim lifecycle.
 //!
-//! A claim may expire 1.05 times its lease after its last renewal. A grant may lapse after 15 s, but only if its claim
-//! had waited for more than half its lease and was never renewed. Times are the server's.
+//! Phases only advance, and final phases never change. The attempt, `seq` and `release` are
+//! monotonic. The terms of a grant are immutable, and no claim is revoked before its lease allows.
+//!
+//! A claim may expire 1.05 lease durations after its last renewal. A grant may lapse after 15 s,
+//! but only if the claim waited for more than half its lease and was never renewed. All times are
+//! server timestamps.
 
 use super::Rule;
 use crate::change::Change;

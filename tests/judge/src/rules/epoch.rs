@@ -1,4 +1,4 @@
-//! Invariant 11: terms of leadership follow each other, and each has one leader.
+//! Invariant 11: leadership terms are sequential, and each has one leader.
 
 use super::Rule;
 use crate::change::Change;

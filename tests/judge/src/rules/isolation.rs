@@ -1,6 +1,8 @@
-//! Invariant 15: a limit or lock gives nothing to a namespace that it does not serve, and no namespace more than its share.
+//! Invariant 15: a limit or lock grants nothing to a namespace it does not serve, and no namespace
+//! exceeds its share.
 //!
-//! Nothing is judged where a limit selects namespaces by labels, because a history does not contain labels of namespaces.
+//! Limits that select namespaces by label are skipped, because histories do not include namespace
+//! labels.
 
 use super::Rule;
 use crate::change::{Change, LimitChange};

@@ -1,5 +1,8 @@
-//! The rules, one file for each invariant, or for two that read the same lists. A rule gets the cluster as it is after a
-//! write, and what the write changed. It reports violations and changes nothing.
+//! The checker's rules: one module per invariant, or per pair of invariants that read the same
+//! lists.
+//!
+//! A rule receives a change and the cluster state after it. It reports violations and modifies
+//! neither.
 
 mod batch;
 mod capacity;

@@ -1,4 +1,5 @@
-//! Invariant 6: a holder gets the record of its grant once, in the write that opens its gate. The record never changes.
+//! Invariant 6: a holder's grant record is written once, in the write that opens its gate, and
+//! never changes.
 
 use std::collections::BTreeSet;
 

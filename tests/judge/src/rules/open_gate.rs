@@ -1,9 +1,9 @@
-//! Invariant 3: the gate of a pod opens, and a claim is granted, only when every lease of its request is durable, for its
-//! present attempt and content.
+//! Invariant 3: a pod's gate opens, or a claim is granted, only when every lease for the request's
+//! current attempt and content is durable.
 //!
-//! A patch that was sent in time may arrive late. By then its limit may be deleted, or created again and not yet fenced,
-//! or changed from Disabled and not yet fenced. The recount makes such patches fail. So they are right until the recount
-//! is over, and wrong from then on.
+//! A patch sent in time may arrive late, after its limit was deleted, or was re-created or changed
+//! from Disabled and is not yet fenced. The recount fences such patches, so they are valid until
+//! the recount completes and violations afterwards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! Invariant 7: the pods that may run and the claims that hold at the same time fit, counted by their own records alone.
+//! Invariant 7: the pods allowed to run and the claims held concurrently fit the capacity, counted
+//! from their grant records alone.
 //!
-//! One thing is read from the statuses: how large the limit was while the new holder had its lease. A lease that fitted
-//! stays good when the limit shrinks before the gate opens.
+//! The only input from limit statuses is the capacity while the new holder had its lease. A lease
+//! that fit remains valid if the limit shrinks before the gate opens.
 
 use super::Rule;
 use crate::change::Change;

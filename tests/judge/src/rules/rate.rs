@@ -1,9 +1,10 @@
-//! Invariant 14: a limit with `decay` grants no more in a time span than it may, and each used slot comes back once.
+//! Invariant 14: a limit with `decay` never exceeds its rate, and each used slot is refilled once.
 //!
-//! Used slots fall into a bucket when their entry leaves the status. The bucket drains as fast as the
-//! fastest clock of a controller can make it (docs/internals/design.md 5.6), so it never holds more
-//! than a correct controller counts. If it has no room for a grant, that grant is one too many. The
-//! level in a status may rise only by what left the entries in the same write.
+//! The check uses a leaky bucket. Used slots enter the bucket when their entry leaves the status.
+//! The bucket drains at the rate of the fastest permitted controller clock
+//! (docs/internals/design.md 5.6), so its level never exceeds that of a correct controller. A grant
+//! that does not fit is a violation. The level in a status may rise only by the amount removed from
+//! the entries in the same write.
 
 use std::collections::BTreeMap;
 

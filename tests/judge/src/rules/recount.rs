@@ -1,4 +1,4 @@
-//! Invariant 8: attempts never go back, and a new incarnation grants nothing before its recount.
+//! Invariant 8: attempts never decrease, and a new incarnation grants nothing before its recount.
 
 use super::Rule;
 use crate::change::{Change, HolderChange, LimitChange};

@@ -1,9 +1,9 @@
-//! Invariant 4: a live holder keeps its lease, on every incarnation of its limit.
+//! Invariant 4: a live holder retains its lease across all incarnations of its limit.
 //!
-//! A holder can lose its lease in three ways: the lease is removed from a status, it is changed into
-//! another one, or a new incarnation ends its recount without it. The rule also reports a removal that
-//! could lead to a loss: a request still has its gate, and its lease goes before its attempt was
-//! raised. A patch on its way could then open the gate without the lease.
+//! A lease can be lost in three ways: it is removed from a status, it is changed into a different
+//! lease, or a new incarnation completes its recount without it. The rule also reports removing the
+//! lease of a gated request before its attempt is incremented, because an in-flight patch could
+//! then open the gate without the lease.
 
 use super::Rule;
 use super::claim_end::claim_loss;

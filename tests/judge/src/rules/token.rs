@@ -1,4 +1,4 @@
-//! Invariant 5: tokens only grow, even when the object is created again.
+//! Invariant 5: fencing tokens increase monotonically, even when the object is re-created.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Ends of runs at which a controller still has to do something about a claim: invariant 10. Leases last 20 s.
+//! Tests invariant 10 for claims: final states in which the controller still has work to do. Leases
+//! last 20 s.
 
 use super::told;
 use crate::builder::{START_SECONDS, Script};

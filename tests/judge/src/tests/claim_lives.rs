@@ -1,4 +1,5 @@
-//! Wrong lives of claims: phases, attempts, renewals and revokes. A lease lasts 20 s, and may expire after 21 s.
+//! Tests invalid claim lifecycles: phases, attempts, renewals and revocations. A lease lasts 20 s
+//! and may expire after 21 s.
 
 use super::claims::held;
 use super::{right, wrong};

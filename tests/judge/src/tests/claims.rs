@@ -1,5 +1,7 @@
-//! Claims: right histories, and wrong leases and grants, at least one for each rule that counts claims. Leases last 20 s,
-//! and the lock delay is 5 s. The slots of a claim that is gone stay taken for 26 s.
+//! Tests valid claim histories, and at least one invalid lease or grant for each rule that counts
+//! claims.
+//!
+//! Leases last 20 s and the lock delay is 5 s, so a deleted claim's slots stay reserved for 26 s.
 
 use super::{right, wrong, wrong_too};
 use crate::builder::Script;

@@ -1,4 +1,5 @@
-//! Gates that open past a Disabled limit: the record names the limit with token 0, and no status has a lease for it.
+//! Tests gates that open past a Disabled limit. The record lists the limit with token 0, and no
+//! status has a lease for it.
 
 use super::{right, wrong};
 use crate::violation::Invariant;

@@ -1,4 +1,4 @@
-//! Ends of runs at which a controller still has to do something: invariant 10.
+//! Tests invariant 10: final states in which the controller still has work to do.
 
 use super::told;
 use crate::builder::Script;

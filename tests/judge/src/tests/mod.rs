@@ -1,5 +1,7 @@
-//! Right histories that must pass, and wrong ones, at least one for each invariant, that must be caught under its
-//! number. [`super::builder`] explains the commands that they are written in.
+//! Tests for the checker. Valid histories must pass, and each invariant has at least one invalid
+//! history that must be reported under its number.
+//!
+//! See [`super::builder`] for the script syntax.
 
 mod claim_ends;
 mod claim_lives;

@@ -1,4 +1,4 @@
-//! Gates that open wrongly: invariants 3 and 6.
+//! Tests invariants 3 and 6: gates that open incorrectly.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Limits with decay: right histories, and wrong ones that break invariants 3, 4 and 14.
+//! Tests limits with decay: valid histories, and violations of invariants 3, 4 and 14.
 
 use super::{right, wrong, wrong_too};
 use crate::builder::Script;

@@ -1,4 +1,4 @@
-//! Lost leases and too many running pods: invariants 4, 7 and 15.
+//! Tests invariants 4, 7 and 15: lost leases and too many running pods.
 
 use serde_json::json;
 

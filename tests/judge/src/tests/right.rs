@@ -1,4 +1,4 @@
-//! Right histories with special cases, which a careless checker would report as wrong.
+//! Tests valid edge cases that a naive checker would report as violations.
 
 use serde_json::json;
 

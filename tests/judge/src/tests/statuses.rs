@@ -1,4 +1,4 @@
-//! Wrong statuses: invariants 1, 2, 9 and 11.
+//! Tests invariants 1, 2, 9 and 11: invalid statuses.
 
 use serde_json::json;
 

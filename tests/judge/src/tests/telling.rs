@@ -1,4 +1,4 @@
-//! What people are told: stories and summaries.
+//! Tests the human-readable output: transcripts and summaries.
 
 use crate::builder::Script;
 use crate::version::{Kind, ObjectRef};

@@ -1,4 +1,4 @@
-//! Wrong tokens, attempts and recounts: invariants 5 and 8.
+//! Tests invariants 5 and 8: invalid tokens, attempts and recounts.
 
 use super::{wrong, wrong_too};
 use crate::violation::Invariant::{Recount, Token};

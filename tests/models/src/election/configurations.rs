@@ -1,5 +1,8 @@
-//! The configurations of the model `election`: with and without deletion of the Lease, and every wrong variant. One
-//! variant is the rule of docs/internals/design.md 3 itself, which promises less after a deletion of the Lease.
+//! Configurations of the `election` model: with and without Lease deletion, and every faulty
+//! variant.
+//!
+//! One variant is the actual rule from docs/internals/design.md 3, whose guarantee is weaker after
+//! the Lease is deleted.
 
 use super::{DEPOSED, Election, NOT_STUCK, ONE_WRITER, RAISES_OWN, Wrong};
 use crate::check::{Configuration, Searched, Size, words};

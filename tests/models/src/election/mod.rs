@@ -1,13 +1,17 @@
-//! Model `election`: leaders take terms by a Lease, and write their epoch into every status.
+//! The `election` model: leaders acquire terms through a Lease and write their epoch into every
+//! status.
 //!
-//! Time is left out. Any candidate may take the Lease over at any moment, as if it had expired, and a controller notices
-//! that it was deposed only when a write is refused. So what holds here holds for every clock. The Lease may be deleted.
-//! Epochs follow docs/internals/design.md 3: a new epoch is one more than the highest epoch of the Lease and of all
-//! statuses, and is written by compare-and-swap on the Lease. A leader whose write is refused reads the Lease again, and
-//! raises its epoch or exits. A process leads only once, so the number of a term also names its leader.
+//! Time is not modelled, so the results hold for any clock. Any candidate may take over the Lease
+//! at any moment, as if it had expired, and a controller learns that it was deposed only when a
+//! write is rejected. The Lease may be deleted.
 //!
-//! The API server refuses a status whose epoch goes back, or whose equal epoch has another leader. Compare-and-swap alone
-//! would let a deposed leader write as soon as it has read the status again.
+//! Epochs follow docs/internals/design.md 3: a new epoch is one more than the highest epoch in the
+//! Lease and all statuses, and is written to the Lease by compare-and-swap. A leader whose write is
+//! rejected rereads the Lease, then raises its epoch or exits. A process is the leader at most
+//! once, so a term number also identifies its leader.
+//!
+//! The API server rejects a status with a lower epoch, or with the same epoch and a different
+//! leader. Compare-and-swap alone would let a deposed leader write as soon as it reread the status.
 
 mod configurations;
 

@@ -1,4 +1,5 @@
-//! What each step of the model `lease` does to the claim, to guards and to controllers.
+//! State transitions of the `lease` model: the effect of each action on the claim, guards and
+//! controllers.
 
 use super::{
     Action, Also, Answer, Content, Controller, Guard, Patch, Phase, Renewal, Seq, Stage, State,

@@ -1,4 +1,5 @@
-//! The configurations of the model `lease`: renewals alone, renewals with each other event, and every wrong variant.
+//! Configurations of the `lease` model: renewals alone, renewals combined with each other event,
+//! and every faulty variant.
 
 use super::Also::{Adopt, Copy, Dies, Drift, Force, Linger, Release, Vanish};
 use super::properties::{NO_EFFECT, ONE_GUARD};

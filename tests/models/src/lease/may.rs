@@ -1,5 +1,5 @@
-//! What may happen next in the model `lease`: what guards and controllers decide by what they know, which patches are on
-//! their way, and what people may do.
+//! Enabled actions of the `lease` model: local decisions by guards and controllers, delivery of
+//! in-flight patches, and user actions.
 
 use super::{
     Action, Also, Answer, CONTROLLERS, Content, Patch, Phase, Renewal, SKEW, Stage, State, Wrong,

@@ -1,24 +1,26 @@
-//! Model `lease`: a claim is held by renewals. Renewals, releases
-//! and revokes compete, and the slot is passed on after that.
+//! The `lease` model: renewals, releases and revocations race on one claim, and the slot then
+//! passes to the next holder.
 //!
-//! There are one slot, one claim that was granted as soon as it was created, its guard (the holder's side), and two
-//! controllers that both believe that they lead and share no memory. The next holder uses the slot immediately. A guard
-//! sends a patch in one step. The patch arrives in any later step, any number of times (late duplicates), or never. The
-//! guard reads the answer at any time after that, or never. People may revoke the claim before its time, or delete it. A
-//! second guard may adopt the claim by its id.
+//! There is one slot, one claim that was granted on creation, its guard (the holder's side), and
+//! two controllers that share no memory and both act as leader. The next holder uses the slot
+//! immediately. A guard sends a patch in one step. The patch arrives in any later step, any number
+//! of times (late duplicates), or never. The guard reads the response at any later time or never.
+//! Users may revoke the claim early or delete it, and a second guard may adopt it by ID.
 //!
-//! Time is discrete. A state has the ticks until a deadline and the ticks since a process saw something, so nothing
-//! bounds how long all of this goes on. If all clocks run alike, the controllers' expiry follows the guard's deadline
-//! without a gap, which is the strictest case. If a controller's clock may gain a tick in a duration, the gap is that
-//! tick. A state has the rank of each `seq` among those that a process still knows or that are in flight, so nothing
-//! bounds the number of renewals.
+//! Time is discrete and relative. A state stores the ticks until each deadline and since each
+//! observation, so runs are unbounded in length. With equal clock rates, the controllers' expiry
+//! immediately follows the guard's deadline, which is the strictest case. If a controller's clock
+//! may gain one tick per lease duration, the gap is that tick. Each `seq` is stored as its rank
+//! among the values still known to a process or in flight, so the number of renewals is also
+//! unbounded.
 //!
-//! A revoke is sent and arrives in the same step. It tests the `seq` that the controller saw, so it may be as old as that
-//! observation. A leader that starts again knows nothing, like both controllers at first. The write that removes a lease
-//! from a status is compare-and-swap, which is the subject of `grant`.
+//! A revocation is sent and applied in one step. It is conditional on the `seq` that the controller
+//! observed, so it may be as stale as that observation. A restarted leader has no state, like both
+//! controllers initially. Removing a lease from a status is a compare-and-swap, which `grant`
+//! covers.
 //!
-//! `may` says what can happen next, `act` what that does, `properties` what must hold and be reached, and
-//! `configurations` which worlds are searched.
+//! `actions` lists the enabled actions, `transitions` applies them, `properties` defines the safety
+//! and reachability properties, and `configurations` lists the instances to check.
 
 mod act;
 mod configurations;

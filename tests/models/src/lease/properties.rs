@@ -1,4 +1,4 @@
-//! What must hold in every state of the model `lease`, and what its configurations must reach.
+//! Safety and reachability properties of the `lease` model.
 
 use stateright::Property;
 

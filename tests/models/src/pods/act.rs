@@ -1,4 +1,4 @@
-//! What each step of the model `pods` does to the objects and to the leaders' memory.
+//! State transitions of the `pods` model: the effect of each action on objects and leader state.
 
 use super::{Action, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status, Wrong};
 use crate::leases::{Attempt, Lease, Leases, Limit, Set};

@@ -1,4 +1,4 @@
-//! The configurations of the model `pods`: features in pairs, and every wrong variant.
+//! Configurations of the `pods` model: pairwise feature combinations and every faulty variant.
 
 use super::{Budget, Pods, Wrong};
 use crate::check::{Configuration, Searched, Size, words};

@@ -1,5 +1,5 @@
-//! What may happen next in the model `pods`: what leaders decide by what they see, which patches are on their way, and
-//! what people may still do.
+//! Enabled actions of the `pods` model: local decisions by leaders, delivery of in-flight patches,
+//! and remaining user actions.
 
 use super::{Action, Leader, Phase, Pod, Pods, REQUESTS, SLOTS, State, Status, Wrong};
 use crate::leases::{Attempt, Lease};

@@ -1,12 +1,17 @@
-//! Model `pods`: all that people do to pods and limits while leaders grant. They edit requests, disable a limit and
-//! enable it again, create a limit again, forge attempts, and create pods late.
+//! The `pods` model: users modify pods and limits while leaders are granting.
 //!
-//! The model is coarser where other models are exact: a take is one compare-and-swap. A patch is in flight as long as its
-//! leader remembers the decision, and may arrive at any time. So aborts, recounts, grants and removals of void leases are
-//! decided in one step and arrive in another. The rules are those of docs/internals/design.md 5.1 and 5.4, with the
-//! policies *attempt* (an edit raises the attempt in the same write) and *guard* (no other account changes the attempt).
+//! Users edit requests, disable and re-enable a limit, re-create a limit, forge attempts and create
+//! pods late.
 //!
-//! `may` says what can happen next, `act` what that does, `configurations` which worlds are searched.
+//! This model abstracts what others model exactly: taking slots is a single compare-and-swap. A
+//! patch is in flight for as long as its leader remembers the decision, and may arrive at any time.
+//! Aborts, recounts, grants and removals of void leases are thus decided in one step and applied in
+//! another. The rules follow docs/internals/design.md 5.1 and 5.4, with the *attempt* policy (an
+//! edit increments the attempt in the same write) and the *guard* policy (no other account changes
+//! the attempt).
+//!
+//! `actions` lists the enabled actions, `transitions` applies them, and `configurations` lists the
+//! instances to check.
 
 mod act;
 mod configurations;

@@ -1,4 +1,5 @@
-//! What each step of the model `ttl` does to the claim, its holder and the controller.
+//! State transitions of the `ttl` model: the effect of each action on the claim, its holder and the
+//! controller.
 
 use super::{
     Action, Answer, Claim, Controller, EXPIRY, HOLD, KNOWS_NOTHING, OpenGate, RENEW_FIRST,

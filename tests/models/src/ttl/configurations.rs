@@ -1,4 +1,4 @@
-//! The configurations of the model `ttl`: the rules, and every wrong variant.
+//! Configurations of the `ttl` model: the correct protocol and every faulty variant.
 
 use super::{Ttl, Wrong};
 use crate::check::{Configuration, Searched, Size, words};

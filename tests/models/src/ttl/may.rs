@@ -1,5 +1,5 @@
-//! What may happen next in the model `ttl`: what the holder and the
-//! controller decide by what they know, and what is on its way.
+//! Enabled actions of the `ttl` model: local decisions by the holder and the controller, and
+//! delivery of in-flight messages.
 
 use super::{
     Action, Answer, Claim, Controller, EXPIRY, LAPSE, OpenGate, SEEN_WAITING, SKEW, Stage, State,

@@ -1,21 +1,24 @@
-//! Model `ttl`: when the first deadline of a claim starts, if the claim may have waited for its slot.
+//! The `ttl` model: the first lease deadline of a claim that may have waited for its slot.
 //!
-//! A tick is a tenth of the lease duration. The holder sends the create and waits, without renewals. A controller sees
-//! the claim wait and sends the patch that grants it, or the patch of another controller arrives. The holder sees Granted
-//! at any later time. If the claim waited for longer than 0.4 of its duration, counted by the holder from when it sent
-//! the create, the holder renews first, and uses the claim when the renewal is acknowledged. If a controller saw the
-//! claim wait for more than 0.5, counted up to when it sent its patch, it lets the grant lapse soon unless a renewal
-//! comes. So a program that died while it waited costs little.
+//! A tick is one tenth of the lease duration. The holder sends the create and waits without
+//! renewing. A controller observes the waiting claim and sends the grant patch, or another
+//! controller's patch arrives. The holder observes Granted at any later time.
 //!
-//! A guard that adopts a waiting claim by its id always renews first,
-//! because it does not know how long the controller saw the claim wait.
+//! If the claim waited more than 0.4 durations, measured by the holder from sending the create, the
+//! holder renews first and uses the claim once the renewal is acknowledged. If a controller
+//! observed it waiting more than 0.5 durations before sending the patch, the grant lapses early
+//! unless it is renewed. This limits the cost of a client that died while waiting. A guard that
+//! adopts a waiting claim by ID always renews first, because it cannot know how long the controller
+//! observed the claim waiting.
 //!
-//! Creates, grants, renewals and their answers arrive at any later time, or never. Another leader may take over at any
-//! time, and knows nothing then. The controller's clock gains one tick on the holder's clock, once. What renewals,
-//! releases and revokes do to each other is the subject of `lease`. Here only one renewal is in flight at a time, and a
-//! state only has whether the controller has seen the last `seq`.
+//! Creates, grants, renewals and their responses arrive at any later time or never. Another leader
+//! may take over at any time, with no prior state. The controller's clock gains one tick on the
+//! holder's clock, once. `lease` covers races between renewals, releases and revocations. Here at
+//! most one renewal is in flight, and a state records only whether the controller has observed the
+//! latest `seq`.
 //!
-//! `may` says what can happen next, `act` what that does, and `configurations` which rules are searched.
+//! `actions` lists the enabled actions, `transitions` applies them, and `configurations` lists the
+//! variants to check.
 
 mod act;
 mod configurations;

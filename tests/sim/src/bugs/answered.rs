@@ -1,5 +1,5 @@
-//! Bugs of a controller that assumes an answer instead of asking the API server or waiting for it. The transport makes up
-//! the answer.
+//! Seeded bugs in which a controller assumes a response instead of querying or waiting for the API
+//! server. The transport fabricates the response.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Running controllers with a seeded bug, until something notices.
+//! Runs controllers with a seeded bug until a check detects it.
 
 use super::Bug;
 use super::list::Check;

@@ -1,5 +1,7 @@
-//! Bugs of processes that hold claims: rules that such processes followed once, or could. The world asks for each by its name
-//! ([`World::has_bug`](crate::world::World::has_bug)), and the controllers are right.
+//! Seeded bugs in claim holders: incorrect rules that clients once followed or plausibly could.
+//!
+//! The controllers are unmodified. The world queries each bug by name with
+//! [`World::has_bug`](crate::world::World::has_bug).
 
 use super::Bug;
 use super::lie::HONEST;

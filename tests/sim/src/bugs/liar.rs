@@ -1,7 +1,8 @@
-//! The transport of a controller with a bug. It alters calls and answers as the [`Lie`](super::lie::Lie) of the bug says.
+//! A transport wrapper that applies a seeded bug's [`Mutation`](super::mutation::Mutation) to a
+//! controller's calls and responses.
 //!
-//! Without a bug everything passes unchanged. A made-up answer takes as long as a real one, because another call is sent in
-//! place of the one that the server must not receive.
+//! Without a bug, everything passes through unchanged. A fabricated response has the same latency
+//! as a real one, because a substitute call is sent in place of the suppressed call.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,4 @@
-//! What a lying transport does, and the small changes that lies are made of.
+//! The mutations that a faulty transport applies, and helpers for building them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `tests/sim/bugs.txt`: every seeded bug with what it does wrong and what catches it.
+//! Parses `tests/sim/bugs.txt`, which describes every seeded bug and the check that catches it.
 
 /// Where the list is. It is read at run time, so a change of it needs no build.
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bugs.txt");

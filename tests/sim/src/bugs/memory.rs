@@ -1,5 +1,5 @@
-//! What a lying transport remembers of everything that it carried for one controller: enough to answer in place of the
-//! server.
+//! State that a faulty transport retains from one controller's traffic in order to respond in place
+//! of the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,14 @@
-//! Seeded bugs: a check that has never failed proves nothing.
+//! Mutation testing: seeded bugs that show the checks can fail.
 //!
-//! A wrong controller is a correct controller whose transport lies to it or alters what it sends. So each bug is a small
-//! value here, a [`Lie`], and the controllers run the released code. The bugs are sorted by what is altered: [`shown`]
-//! alters what a controller sees, [`sent`] what it sends, [`answered`] the answers that it gets. [`habits`] are bugs of
-//! processes that hold claims.
+//! A buggy controller is the released controller behind a transport that alters its traffic, so
+//! each bug is a small [`Mutation`] value. Bugs are grouped by what they alter: [`observed`] for
+//! the objects a controller observes, [`sent`] for its writes, and [`responses`] for the responses
+//! it receives. [`client_bugs`] has bugs in claim holders.
 //!
-//! `tests/sim/bugs.txt` says what each bug does wrong and which seeds or which directed run catch it ([`list`]). It also has
-//! bugs that only the core itself can have, each with a directed test that failed with the bug. `tests/bugs.rs` checks the
-//! whole list, and `cargo run -p sluice-sim -- bugs` prints it.
+//! `tests/sim/bugs.txt` describes each bug and the seeds or directed run that catch it (see
+//! [`list`]). It also lists bugs that can exist only inside the core, each with a directed test
+//! that failed with the bug. `tests/bugs.rs` verifies the whole list, and
+//! `cargo run -p sluice-sim -- bugs` prints it.
 
 mod answered;
 pub mod catch;

@@ -1,4 +1,5 @@
-//! Bugs of a controller that sends something wrong: a patch without one of its tests, or a status with other contents.
+//! Seeded bugs in a controller's writes: a patch that lacks a precondition, or a status with
+//! incorrect contents.
 
 use sluice::ledger::{Amount, Lease, Level, LimitState, Token};
 

@@ -1,4 +1,5 @@
-//! Bugs of a controller that overlooks something: the transport hides it in the objects that the controller sees.
+//! Seeded bugs in which a controller overlooks some state. The transport hides that state in the
+//! objects it delivers.
 
 use sluice::controller::transport::Object;
 use sluice::ledger::{

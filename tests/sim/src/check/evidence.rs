@@ -1,5 +1,5 @@
-//! Whether a pod has ended, judged by what really runs and by the true time (docs/internals/design.md 5.3), and which
-//! holders a limit has to count.
+//! Determines from ground truth whether a pod has terminated (docs/internals/design.md 5.3), and
+//! which holders a limit must count.
 
 use sluice::ledger::{Admits, LimitKey, LimitObject, LimitSpec, ReleasePolicy, Uid};
 

@@ -1,7 +1,8 @@
-//! Shows every durable change to the project's judge (`sluice-judge`), in the form in which an API server would store it.
+//! Feeds every durable change to the history checker (`sluice-checker`), in the API server's
+//! storage format.
 //!
-//! Only a simulation can check the other rules of this folder, because it knows the true time, which containers run, and
-//! which processes believe to hold.
+//! The sibling modules need ground truth that only a simulation has: the true time, the running
+//! containers, and the processes that consider their lease valid.
 
 #[path = "../../../../crates/core/tests/histories/limits.rs"]
 mod limits;

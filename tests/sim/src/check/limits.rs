@@ -1,4 +1,4 @@
-//! Rules about every version of a limit or lock.
+//! Checks on every version of a limit or lock.
 
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
-//! The judges. They read the server's log and the true state of the world, and nothing from the controllers.
+//! Invariant checks. They read the server's log and the simulation's ground truth, never controller
+//! state.
 //!
-//! [`invariants`] is the judge of all our tests. Only a simulation can check the other rules, because it knows the true
-//! time, which containers run and which processes believe to hold. The rules follow docs/internals/design.md 5.2, not the
-//! code. Each rule names its invariant.
+//! [`invariants`] runs the history checker that all test suites share. The other checks need the
+//! true time, the running containers, and the processes that consider their lease valid, which only
+//! a simulation knows. They are written from docs/internals/design.md 5.2, not from the code, and
+//! each names its invariant.
 
 mod claims;
 mod evidence;

@@ -1,4 +1,4 @@
-//! Rules about every version of a pod, and the check that all that really runs fits into its limits.
+//! Checks on every version of a pod, and that the workloads actually running fit their limits.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A claim as the modelled server keeps it, what the controller's own translation makes of it, and the CRD's rules about it
-//! written a second time (`CLAIM_*` in `crates/api/src/rules.rs`).
+//! The modelled server's representation of a claim, its translation by the controller, and an
+//! independent implementation of the CRD validation rules (`CLAIM_*` in `crates/api/src/rules.rs`).
 
 use serde_json::{Value, json};
 use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimSpec, SlotClaimStatus};

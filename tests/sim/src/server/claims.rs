@@ -1,4 +1,4 @@
-//! What is asked of the modelled server about claims, and what holders and people do to them.
+//! The modelled server's claim operations: reads, and writes by holders and users.
 
 use std::sync::Arc;
 

@@ -1,10 +1,13 @@
-//! A modelled API server: one versioned log of everything that was ever durable, and the requests that change it. Limits and
-//! locks are in the core's API server in memory ([`objects`]). Pods and claims are kept as JSON shows them, because
-//! controllers and holders send JSON patches, and the translation of JSON is simulated too.
+//! A modelled API server: a versioned log of all durable state, and the requests that modify it.
 //!
-//! It keeps what the real one keeps and refuses what the real one refuses (conditional writes, tests of patches, status as
-//! a part of its own, the CRDs' rules, admission, finalizers, garbage collection by owner). It knows nothing of ledgers,
-//! and it never judges: that is for `check`. The same contract tests run against it and against a real control plane.
+//! Limits and locks are stored in the core's in-memory API server ([`objects`]). Pods and claims
+//! mirror their JSON form, because controllers and holders send JSON patches and the simulation
+//! also covers JSON translation.
+//!
+//! The model stores and rejects the same writes as the real server. It implements conditional
+//! writes, patch `test` operations, the status subresource, CRD validation rules, admission,
+//! finalizers and owner-based garbage collection. It knows nothing about ledgers and leaves
+//! invariants to `check`. The same contract tests run against the model and a real control plane.
 
 pub mod claim;
 mod claims;

@@ -1,5 +1,5 @@
-//! JSON patches (RFC 6902) on modelled objects. A patch is applied as a whole or not at all. A `test` for `null` passes if
-//! the key is absent.
+//! JSON Patch (RFC 6902) for modelled objects. Patches apply atomically, and a `test` for `null`
+//! passes if the key is absent.
 
 use serde_json::Value;
 use sluice::controller::transport::PatchOperation;

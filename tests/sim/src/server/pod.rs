@@ -1,4 +1,4 @@
-//! A pod as the modelled server keeps it, and what the controller's own translation makes of it.
+//! The modelled server's representation of a pod, and its translation by the controller.
 
 use std::collections::BTreeMap;
 

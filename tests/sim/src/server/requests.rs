@@ -1,4 +1,4 @@
-//! What a controller asks of the modelled server, and how it answers.
+//! The modelled server's handlers for controller requests.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What people, kubelets and the server itself do to the modelled server, admission included.
+//! Writes by users, kubelets and the modelled server itself, including admission.
 
 use std::sync::Arc;
 

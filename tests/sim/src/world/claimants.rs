@@ -1,4 +1,4 @@
-//! People who start processes with claims, delete claims and take claims over by name.
+//! Simulated users that start claim-holding processes, delete claims and adopt claims by name.
 
 use sluice::api::claim::{ClaimIfMissing, ClaimKind, ClaimLock, ClaimSlots, SlotClaimSpec};
 use sluice::api::status::LockMode;

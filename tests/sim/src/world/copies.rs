@@ -1,13 +1,14 @@
-//! Processes that have something of another one: its machine was copied, they began at the same moment, or they use its
-//! name or its session.
+//! Processes that share identity with another: cloned machines, simultaneous starts, and reused
+//! names or sessions.
 //!
-//! A copy has the session, the claim and the lease of its original, and neither knows of the other. Each renewal has a number
-//! and a time that tell it from all others, and renewals and releases test the last number that their process knows. So only
-//! one of the two can go on.
-//! Until the other one learns that, both work: for one lease after a copy began to run, what they believe does not count
-//! ([`Processes::believers`](super::processes::Processes::believers)). Nothing else that happens here is an exception.
+//! A clone has the original's session, claim and lease, and neither is aware of the other. Each
+//! renewal has a unique pair of sequence number and timestamp, and renewals and releases are
+//! conditional on the last sequence number that their process knows, so only one of the two can
+//! continue. Both work until the other one finds out, so their lease state is not counted for one
+//! lease duration after a clone starts running
+//! ([`Processes::believers`](super::processes::Processes::believers)). This is the only exemption.
 //!
-//! This takes for granted that two copies do not send a renewal in the same microsecond by their clocks.
+//! Assumes that two clones never send a renewal in the same microsecond by their clocks.
 
 use std::ops::Range;
 

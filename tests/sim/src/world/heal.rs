@@ -1,5 +1,8 @@
-//! The end of a simulation. Faults stop, and people repair everything and leave. Then everything that can be granted has to
-//! be granted, everything that runs has to end, and nothing may be left of holders that have ended.
+//! The healing phase at the end of a simulation.
+//!
+//! Faults stop, and users repair everything and become inactive. Every grantable request must then
+//! be granted, every running workload must finish, and terminated holders must leave nothing
+//! behind.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
-//! Processes that hold claims, or wait for one, die, hang and are cut off.
+//! Crashes, hangs and partitions of processes that hold or are waiting for a claim.
 //!
-//! A process that ends without a release may have kept slots for its next acquisition. Another process of its machine knows
-//! that it has ended, and releases them. A process that hangs is as silent, but it goes on: silence frees nothing.
+//! A process that exits without releasing may leave idle slots retained for its next acquisition.
+//! Another process on the same host detects the exit and releases them. A hung process is equally
+//! silent but resumes later, so silence alone must not free slots.
 
 use super::processes::{Holder, Stage};
 use super::{SECOND, World};

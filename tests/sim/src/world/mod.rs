@@ -1,20 +1,21 @@
-//! A world in one thread and in virtual time: one modelled server, some controllers, people, nodes, and a nemesis that
-//! causes faults. Everything follows from one seed.
+//! A single-threaded discrete-event simulation in virtual time: one modelled server, several
+//! controllers, users, nodes and a fault-injecting nemesis, all driven by one seed.
 //!
-//! | module | what moves there |
+//! | module | simulates |
 //! |---|---|
-//! | [`network`] | requests and answers, and what happens to them on their way |
-//! | [`watches`] | events of watches, with their lag and their breaks |
-//! | [`people`], [`nodes`] | what else changes the cluster |
-//! | [`claimants`], [`holders`], [`processes`] | processes that hold claims: who starts them, what they send, what they believe |
-//! | [`copies`] | such processes that have something of another one: its name, its session, or all |
-//! | [`interruptions`] | such processes die, hang and are cut off |
-//! | [`nemesis`] | what goes wrong with machines, clocks and the server's disk |
-//! | [`trouble`], [`tenant`] | troubles, which go on when the faults have stopped |
-//! | [`heal`], [`probes`] | the end: faults stop, and everything that can be granted has to be granted in time |
+//! | [`network`] | delivery of requests and responses, with faults |
+//! | [`watches`] | watch events, with lag and disconnects |
+//! | [`users`], [`nodes`] | other actors that modify the cluster |
+//! | [`claimants`], [`holders`], [`processes`] | claim-holding processes: their creation, requests and lease state |
+//! | [`copies`] | processes that share a name, a session or all state with another |
+//! | [`interruptions`] | process crashes, hangs and partitions |
+//! | [`nemesis`] | machine, clock and server disk faults |
+//! | [`persistent_faults`], [`tenant`] | faults that continue after the nemesis stops |
+//! | [`heal`], [`probes`] | the final phase, in which every grantable request must be granted in time |
 //!
-//! Events happen one at a time, and everything that an event makes durable is judged before the next one. Their order
-//! depends on the seed only. [`World::trace`] is the hash of all events, and two runs of a seed must agree on it.
+//! Events execute one at a time, and each event's durable changes are checked before the next.
+//! Event order depends only on the seed. [`World::trace`] is a hash of all events and must match
+//! between two runs of the same seed.
 
 mod claimants;
 mod copies;

@@ -1,4 +1,4 @@
-//! Faults of machines, clocks, connections and the server's disk. Each has a name.
+//! The nemesis: injects named faults into machines, clocks, connections and the server's disk.
 
 use sluice::ledger::Uid;
 

@@ -1,7 +1,7 @@
-//! Requests and answers on their way, and everything that may happen to them there.
+//! The simulated network: delivers requests and responses, and injects faults.
 //!
-//! If a request is not answered in time, its sender does not know what became of it. The request may have been applied, or
-//! may be applied later, even after the death of its sender.
+//! When a request times out, its outcome is unknown to the sender. It may have been applied, or may
+//! be applied later, even after the sender has died.
 
 use sluice::controller::transport::{Failure, Kind};
 use sluice::ledger::LimitKey;

@@ -1,6 +1,7 @@
-//! The scheduler and the kubelets: what really runs, and what they tell the server about it.
+//! The simulated scheduler and kubelets, which run containers and report pod status.
 //!
-//! [`Nodes`] is the physical truth: which containers run, whatever any object says. The judges compare it with the limits.
+//! [`Nodes`] is the ground truth for which containers are running, regardless of API objects. The
+//! checks compare it with the limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,7 @@
-//! Owners of limits and locks, and operators. They resize, delete, re-create and replace limits, switch their modes, take
-//! the names of derived limits, release holders by hand and set limits aside.
+//! Simulated operators and owners of limits and locks.
+//!
+//! They resize, delete, re-create, replace and quarantine limits, switch modes, occupy the names of
+//! derived limits, and release holders manually.
 
 use std::collections::BTreeMap;
 

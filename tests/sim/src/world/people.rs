@@ -1,5 +1,7 @@
-//! Users, and controllers other than ours. They create, edit and delete pods, and forge what no guard protects. Owners of
-//! limits and locks are in [`super::owners`].
+//! Simulated users and third-party controllers.
+//!
+//! They create, edit and delete pods, and forge any field that no guard protects. Owners of limits
+//! and locks are in [`super::owners`].
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The parameters of a simulation, drawn from its seed: how the cluster is set up, and how many faults it has to stand.
+//! Simulation parameters derived from the seed: cluster setup and fault intensity.
 
 use super::trouble::Trouble;
 use crate::bugs::Bug;

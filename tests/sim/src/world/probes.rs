@@ -1,8 +1,8 @@
-//! Checks that grants come in time: after the faults, while others still have troubles, a pod that asks for free slots gets
-//! them soon.
+//! Liveness probes: after the nemesis stops, a pod that requests free slots must be granted
+//! promptly, even while persistent faults affect others.
 //!
-//! A probe is a pod with a limit of its own, which no other pod names. It needs a recount, a grant and an open gate, and so
-//! everything that all limits share.
+//! A probe is a pod with a dedicated limit. It needs a recount, a grant and an open gate, so it
+//! exercises everything that limits share.
 
 use sluice::ledger::Uid;
 use sluice_core::testing::server::limit;

@@ -1,9 +1,9 @@
-//! Processes that hold claims: what each knows, and what it believes by its own clock.
+//! The local state of claim-holding processes, including lease validity by each process's clock.
 //!
-//! [`Processes`] is the physical truth about claims, as [`super::nodes::Nodes`] is about pods: which processes work under
-//! the protection of a slot, whatever any object says. They keep the rules for holders (docs/internals/design.md 5.5;
-//! tests/models/README.md, "What claims rely on"), which are written here independently of the SDK. Messages and chance are
-//! in [`super::holders`].
+//! [`Processes`] is the ground truth for claims, as [`super::nodes::Nodes`] is for pods: it tracks
+//! which processes are working under a slot, regardless of API objects. The holder rules
+//! (docs/internals/design.md 5.5; tests/models/README.md, "What claims rely on") are implemented
+//! here independently of the SDK. Messaging and randomness are in [`super::holders`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

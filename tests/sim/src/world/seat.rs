@@ -1,4 +1,4 @@
-//! A place for a controller. Processes start and end in it, and each of them has a number, its life.
+//! A controller replica. It runs a succession of processes, each identified by its `life` number.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,9 @@
-//! Tenants whose objects cannot be written. All others must be served as if these tenants did not exist.
+//! Tenants with unwritable objects, which must not affect other tenants.
 //!
-//! Each tenant has a namespace and a limit of its own. Its requests are ordinary, but the API server refuses to change its
-//! objects (annotations that are full, a policy that an old pod breaks, a change freeze), or does not answer (a webhook
-//! that hangs). Their troubles last until [`World::end_troubles`], long after all faults.
+//! Each tenant has a dedicated namespace and limit. Its requests are ordinary, but the API server
+//! either rejects updates to its objects (annotations at the size limit, a policy that an old pod
+//! violates, a change freeze) or does not respond (a hung webhook). These faults last until
+//! [`World::end_persistent_faults`], long after the nemesis stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The fencing tokens with which processes held one claim after the other.
+//! Tracks the fencing tokens used by successive holders of one claim.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! Troubles: what goes wrong for long, or is no fault at all, and still must not get in the way of others. Each kind has a
-//! name, so that a run can have it alone.
+//! Persistent faults: long-lived failures, and benign conditions, that must not affect unrelated
+//! requests.
 //!
-//! The nemesis ([`super::nemesis`]) stops before a run is judged for liveness. Troubles go on, and everything that they do
-//! not concern must be served as if they did not exist. The troubles of a seed are drawn with dice of their own.
+//! The nemesis ([`super::nemesis`]) stops before liveness is checked, but persistent faults
+//! continue, and unaffected requests must be served normally. Each kind is named so that a run can
+//! enable it alone. They are selected with a separate random number generator.
 
 use crate::dice::Dice;
 

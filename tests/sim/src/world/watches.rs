@@ -1,4 +1,5 @@
-//! Watches. Each shows the server's log from a position of its own: late, in pieces, and with a new list after a break.
+//! Simulated watches. Each replays the server's log from its own position, with delays, in chunks,
+//! and with a relist after a disconnect.
 
 use sluice::controller::transport::{Kind, Object, Watched};
 use sluice::election::LeaseNews;

@@ -1,7 +1,7 @@
-//! A directory of built programs that outlives `cargo clean`.
+//! A cache of built binaries that survives `cargo clean`.
 //!
-//! An entry is complete or absent: it is built beside its place and moved there by one rename. A lock makes processes
-//! that need the same entry build it once.
+//! Entries are atomic: each is built next to its destination and then renamed into place. A lock
+//! ensures that concurrent processes build an entry only once.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};

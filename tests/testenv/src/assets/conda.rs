@@ -1,4 +1,4 @@
-//! Installs ready-made programs with micromamba, from the channel conda-forge.
+//! Installs prebuilt binaries from conda-forge with micromamba.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! Builds the multi-call control plane from the Go module beside this crate: the whole of it for tests, or a small one for
-//! the demo.
+//! Builds the multi-call control plane binary from the Go module next to this crate: a full build
+//! for tests, or a reduced one for the demo.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Builds programs with the Go tool.
+//! Builds binaries with the Go toolchain.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

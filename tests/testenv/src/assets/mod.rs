@@ -1,13 +1,14 @@
-//! Finds or builds the programs the environment needs: the control plane, kubectl and Helm.
+//! Finds or builds the required binaries: the control plane, kubectl and Helm.
 //!
-//! The control plane is one multi-call binary from `tests/testenv/controlplane`. It is built when it is missing, once for
-//! each content of its sources, and kept outside `target/`, so that `cargo clean` does not cost ten minutes. The demo is
-//! content with a ready-made one; `source` has the order. Only the Go tool and micromamba ever download anything.
+//! The control plane is one multi-call binary from `tests/testenv/controlplane`. It is built on
+//! demand, keyed by the content of its sources, and cached outside `target/` so that `cargo clean`
+//! does not force a ten-minute rebuild. The demo also accepts prebuilt binaries; see `source` for
+//! the lookup order. Only the Go toolchain and micromamba download anything.
 //!
-//! Environment: `SLUICE_TESTENV_CACHE` is where built programs are kept (default `$XDG_CACHE_HOME/sluice-testenv`, else
-//! `~/.cache/sluice-testenv`).
+//! `SLUICE_TESTENV_CACHE` sets the cache directory (default: `$XDG_CACHE_HOME/sluice-testenv`, or
+//! else `~/.cache/sluice-testenv`).
 //!
-//! Tested here and, with real programs, in `tests/up.rs`.
+//! `tests/up.rs` tests this module with real binaries.
 
 mod cache;
 mod conda;

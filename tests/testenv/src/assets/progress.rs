@@ -1,4 +1,5 @@
-//! Shows progress on stderr during long work. It writes to the stream directly, because a test harness captures the macros.
+//! Progress output for long operations. Writes to stderr directly, because the test harness
+//! captures the print macros.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::{Child, ExitStatus};

@@ -1,4 +1,4 @@
-//! Where a control plane comes from, and in which order the places are asked.
+//! Sources of control plane binaries, and their lookup order.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

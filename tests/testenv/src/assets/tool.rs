@@ -1,4 +1,5 @@
-//! Runs a tool that builds or installs programs, with its output in a log that an error names and quotes.
+//! Runs a build or install tool with its output in a log file. Errors include the log's path and an
+//! excerpt.
 
 use std::fs::File;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Ways into a control plane: clients and kubeconfigs of any identity, namespaces, kubectl and metrics.
+//! Access to a control plane: clients and kubeconfigs for any identity, namespaces, kubectl and
+//! metrics.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

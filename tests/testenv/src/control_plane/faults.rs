@@ -1,4 +1,4 @@
-//! What happens to control planes: processes die, hang, and come back.
+//! Control plane fault injection: kills, pauses and restarts components.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! A control plane: started, asked for clients, hurt and ended.
+//! A handle to a control plane: startup, clients, fault injection and shutdown.
 //!
-//! Nothing in it belongs to the async runtime that started it, so one control plane can serve tests that each have a
-//! runtime of their own; a client belongs to the runtime that asked for it. Tested in
-//! `tests/up.rs`, and by all tests that use one.
+//! A control plane is not tied to the async runtime that started it, so tests with separate
+//! runtimes can share one. Each client is tied to the runtime that created it. Tested in
+//! `tests/up.rs`.
 
 mod access;
 mod faults;

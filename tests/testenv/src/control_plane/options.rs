@@ -1,4 +1,4 @@
-//! What a control plane is started with.
+//! Control plane startup options.
 
 use crate::assets::Extent;
 use crate::component::Component;

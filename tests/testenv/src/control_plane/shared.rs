@@ -1,4 +1,5 @@
-//! One control plane for all tests of a process: it costs seconds to start and 700 MB to have.
+//! A control plane shared by all tests in a process, because each one takes seconds to start and
+//! uses 700 MB.
 
 use tokio::sync::OnceCell;
 

@@ -1,4 +1,4 @@
-//! The start of a control plane, up to the moment when a test can create its first pod.
+//! Starts a control plane and waits until a test can create pods.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

@@ -1,7 +1,8 @@
-//! What operators do to the store: compact it, take a backup, and put an old one back.
+//! etcd maintenance operations: compaction, backup and restore.
 //!
-//! A backup is a copy of etcd's data directory while etcd is frozen: what lies on disk then is what a SIGKILL at that
-//! moment would leave, from which etcd recovers by itself. Tested in `tests/history.rs`.
+//! A backup is a copy of the data directory taken while etcd is paused. It is crash-consistent: a
+//! SIGKILL would leave the same state, from which etcd recovers automatically. Tested in
+//! `tests/history.rs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Why a history could not be recorded.
+//! Errors from recording a history.
 
 /// A failure to read etcd, never a violation.
 #[derive(Debug, thiserror::Error)]

@@ -1,10 +1,12 @@
-//! Watches etcd from a revision to its present one, through the JSON gateway on its client port.
+//! A read-only etcd client that watches from a given revision up to the current one, through the
+//! JSON gateway on the client port.
 //!
-//! The gateway's plain HTTP answers a request with a stream, and such a stream never says when it is complete: another event
-//! could always follow. etcd does say so if it is asked ("progress request") on the stream of the watch itself. So the watch
-//! uses a WebSocket, which the gateway supports too. Versions before 3.4.25 and 3.5.8 may answer too early, so the newest write to
-//! each range has to have come too. Nothing is ever written to etcd. The messages are tested here, the rest with a real control
-//! plane in `tests/testenv/tests/history.rs`.
+//! Over plain HTTP, the gateway's response stream never indicates that it has caught up. etcd
+//! reports that only in response to a progress request on the watch stream itself, so the watch
+//! uses a WebSocket. Versions before 3.4.25 and 3.5.8 may respond too early, so the client also
+//! waits for the newest write in each range.
+//!
+//! `tests/testenv/tests/history.rs` tests this module against a real control plane.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Where the API server keeps objects in etcd.
+//! The API server's key layout in etcd.
 
 use sluice_judge::{Kind, ObjectRef, Scope};
 

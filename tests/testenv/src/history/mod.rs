@@ -1,7 +1,9 @@
-//! The real history of a control plane: every version of every limit, lock, pod, claim and node, read from etcd itself.
+//! Reads a control plane's history from etcd: every version of every limit, lock, pod, claim and
+//! node.
 //!
-//! [`record`] reads a whole history, [`Recording`] reads one in several steps, and `sluice_judge` judges the result. Nothing
-//! here asks the API server, so its restarts and lost watch events hide nothing.
+//! [`record`] reads a whole history, [`Recording`] reads one incrementally, and `sluice_checker`
+//! checks the result. The API server is bypassed, so restarts and lost watch events cannot hide a
+//! version.
 //!
 //! Tested against a real control plane in `tests/testenv/tests/history.rs`.
 //!

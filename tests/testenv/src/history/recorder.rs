@@ -1,8 +1,9 @@
 //! Records a history from etcd.
 //!
-//! It only reads, and stops at the store's revision at the time of the call (or a little later). The API server has to store
-//! JSON, and etcd must still have all revisions; otherwise an error says so. If a test compacts the store, a [`Recording`]
-//! has to read on before each compaction. If a test restores a backup, the recording branches at the backup's revision.
+//! Recording is read-only and stops at, or shortly after, the store's revision at the time of the
+//! call. It returns an error unless the API server stores JSON and etcd still has every revision. A
+//! [`Recording`] must therefore catch up before each compaction. If a test restores a backup, the
+//! recording branches at the backup's revision.
 
 use serde_json::{Value, json};
 use sluice_judge::{History, ObjectRef, Scope};

@@ -1,4 +1,4 @@
-//! The life of one pod on its node, from being bound to being gone.
+//! The lifecycle of one pod on a fake node, from binding to deletion.
 
 use jiff::Timestamp;
 use tokio::sync::watch;

@@ -1,25 +1,27 @@
-//! Nodes without machines, and what a kubelet would say about the pods on them.
+//! Fake nodes, and a fake kubelet that reports the status of their pods.
 //!
-//! Pods are bound by the real scheduler. From then on the stand-in does what a kubelet does to the API, and nothing
-//! else: a pod runs, for as long as its annotation says, and ends; a deleted pod is stopped, reported Failed with its
-//! containers terminated, and only then goes. It never starts a process, probes nothing, and restarts no container: what
-//! [`RUN_FOR`] says ends the pod whatever its `restartPolicy` is.
+//! The real scheduler binds pods. The fake kubelet then reproduces only a kubelet's API writes. A
+//! pod runs for the duration in its annotation and terminates. A deleted pod is stopped, reported
+//! Failed with its containers terminated, and then removed. The fake kubelet never starts
+//! processes, runs probes or restarts containers: [`RUN_FOR`] terminates the pod regardless of its
+//! `restartPolicy`.
 //!
-//! What ended before it ran is reported as a kubelet of Kubernetes 1.37 does: the state of its containers is `waiting`, or
-//! there is none. The image of every ephemeral container is missing.
+//! Containers that never started are reported as in Kubernetes 1.37, with a `waiting` state or
+//! none. Every ephemeral container is reported as missing its image.
 //!
 //! | annotation | meaning |
 //! |---|---|
-//! | `testenv.sluice.dev/run-for: 500ms` | the pod ends by itself so long after it began to run; without it, it runs until it is deleted; may be set or changed while it runs, `0s` ends it now |
-//! | `testenv.sluice.dev/exit-code: "1"` | how it ends by itself: `0` (default) Succeeded, else Failed |
-//! | `testenv.sluice.dev/init-for: 500ms` | how long the first init container runs (default no time); the main ones start after it |
-//! | `testenv.sluice.dev/init-exit-code: "1"` | how it ends: `0` (default), else the pod fails and nothing more of it runs |
-//! | `testenv.sluice.dev/refuse: OutOfcpu` | the kubelet refuses the pod for this reason |
-//! | `testenv.sluice.dev/stop-after: 1s` | how long it takes to stop once it is deleted (default: immediately) |
+//! | `testenv.sluice.dev/run-for: 500ms` | run time before the pod exits (default: until deleted); can be set or changed while it runs, and `0s` terminates it immediately |
+//! | `testenv.sluice.dev/exit-code: "1"` | exit code: `0` (default) for Succeeded, otherwise Failed |
+//! | `testenv.sluice.dev/init-for: 500ms` | run time of the first init container (default: zero); the main containers start after it |
+//! | `testenv.sluice.dev/init-exit-code: "1"` | exit code of that container (default: `0`); any other value fails the pod, and nothing else runs |
+//! | `testenv.sluice.dev/refuse: OutOfcpu` | reason for which the kubelet rejects the pod |
+//! | `testenv.sluice.dev/stop-after: 1s` | time the pod takes to stop after deletion (default: zero) |
 //!
-//! Durations are written as in this table; what cannot be read counts as absent. Uglier things are methods of [`FakeNodes`].
+//! Durations use the format in this table, and unparsable values are ignored. [`FakeNodes`] has
+//! methods for node failures and unclean exits.
 //!
-//! `report_tests.rs` compares its reports with the [`recordings`] of real kubelets.
+//! `report_tests.rs` compares the reports with [`recordings`] of real kubelets.
 
 mod life;
 mod nodes;

@@ -1,4 +1,4 @@
-//! The nodes: created, cut off, brought back, deleted.
+//! Creates, disconnects, reconnects and deletes fake nodes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! Pod statuses that real kubelets wrote, from `tests/kubelet`. `SLUICE_BLESS=1 .ci/e2e` records them.
+//! Pod statuses recorded from real kubelets, stored in `tests/kubelet`. Run
+//! `SLUICE_BLESS=1 .ci/e2e` to record them.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The statuses a kubelet reports, as strategic merge patches of `pods/status` (so that the scheduler's condition stays).
+//! Builds kubelet status reports as strategic merge patches of `pods/status`, which preserves the
+//! scheduler's condition.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

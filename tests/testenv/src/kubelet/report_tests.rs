@@ -1,4 +1,4 @@
-//! Compares the stand-in's reports with those of real kubelets.
+//! Compares the fake kubelet's reports with those of real kubelets.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
-//! The thread that watches bound pods and runs a small task for each of them. It stands in for the kubelets of all fake
-//! nodes.
+//! The kubelet thread for all fake nodes: watches bound pods and spawns a task for each.
 //!
-//! The thread has a runtime of its own, because the nodes outlive the runtime of the test that started them.
+//! The thread has a dedicated runtime, because nodes outlive the runtime of the test that started
+//! them.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

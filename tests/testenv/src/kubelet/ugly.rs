@@ -1,4 +1,5 @@
-//! Ends of pods that their kubelet does not report.
+//! Pod terminations that the kubelet does not report: failure by the pod garbage collector, and
+//! force deletion.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;

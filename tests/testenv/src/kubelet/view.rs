@@ -1,4 +1,4 @@
-//! The parts of a pod that the stand-in of the kubelets reads. Decoding only these keeps the stand-in cheap.
+//! The pod fields that the fake kubelet reads. Decoding only these keeps it cheap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The writes of the stand-in. Their number at the same time is limited, and they are repeated while the API server is away.
+//! The fake kubelet's API writes, with bounded concurrency and retries while the API server is
+//! unavailable.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Rules about the leases of claims: when a lease may go, which processes may work, and how many units claims really hold.
+//! Checks on claim leases: when a lease may be removed, which processes may work, and how many
+//! units claims actually hold.
 
 use sluice::api::claim::ClaimPhase;
 use sluice::ledger::{

@@ -1,9 +1,9 @@
-//! Rules about every version of a claim. Rules about the leases of claims, and about what processes believe, are in
-//! [`holding`].
+//! Checks on every version of a claim, following docs/internals/design.md 5.2 (invariants 4, 7, 8)
+//! and 5.5.
 //!
-//! They follow docs/internals/design.md 5.2 (invariants 4, 7, 8) and 5.5. The phases of a claim are judged by
-//! [`super::invariants`]. Clocks of controllers are up to 5 % too fast or too slow, so a controller that has to wait for
-//! some time waits for at least 95 % of it.
+//! [`holding`] checks leases and the holders' lease state, and [`super::invariants`] checks phases.
+//! Controller clocks drift by up to 5% in either direction, so a required wait lasts at least 95%
+//! of its nominal duration.
 
 mod holding;
 

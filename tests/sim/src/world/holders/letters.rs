@@ -1,4 +1,4 @@
-//! What happens to the messages of processes on their way, and how a process reacts to an answer.
+//! Delivery of holder processes' messages, and handling of the responses.
 
 use std::sync::Arc;
 

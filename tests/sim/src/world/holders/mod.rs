@@ -1,7 +1,7 @@
-//! What processes that hold claims do.
+//! The behaviour of processes that hold claims.
 //!
-//! Each process acts from time to time, whenever it sees a version of its claim, and whenever it gets an answer. What it
-//! knows and believes is in [`super::processes`]. What happens to its messages on the way is in [`letters`].
+//! A process acts periodically, on each observed version of its claim, and on each response. Its
+//! local state is in [`super::processes`], and message delivery is in [`messages`].
 
 mod letters;
 

@@ -1,4 +1,4 @@
-//! The part of the contract that is about claims.
+//! Contract tests for claims.
 
 use serde_json::{Value, json};
 use sluice::controller::translate::request_patch;

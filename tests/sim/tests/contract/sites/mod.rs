@@ -1,4 +1,4 @@
-//! Where the test bodies of the contract run: the modelled server, and a real control plane.
+//! Backends for the contract tests: the modelled server and a real control plane.
 
 pub(crate) mod words;
 

@@ -1,4 +1,4 @@
-//! Helpers for the test bodies of the contract: reads, statuses, writes and patches, as a controller makes them.
+//! Contract test helpers that issue reads, status writes and patches as a controller would.
 
 use sluice::controller::translate::request_patch;
 use sluice::controller::transport::{Address, Failure, Kind, Object};
