@@ -27,11 +27,11 @@ def loop_waker() -> LoopWaker:
     return found
 
 
-def look() -> None:
+def raise_async_exceptions() -> None:
     """Does nothing, which lets the interpreter raise an exception that another thread has injected into this one."""
 
 
-async def given(value: T) -> T:
+async def resolved(value: T) -> T:
     """Returns `value` without yielding to the event loop."""
     return value
 

@@ -10,7 +10,7 @@ from typing import Self, Unpack, cast, overload
 
 from . import _embedded, _sluice
 from ._aio import settled
-from ._limits import Limit, Spec, in_a_minute, spec
+from ._limits import Limit, Spec, per_minute, spec
 from ._lock import Lock
 from ._lock_manager import Locks, forget_locks
 from ._options import Holding, Names, Options, Taking, Time, for_rate
@@ -29,17 +29,17 @@ class Client(_sluice.Client):
     """
 
     @cached_property
-    def _former(self) -> list[_sluice.Client | None]:
+    def _previous(self) -> list[_sluice.Client | None]:
         return []
 
     def __enter__(self) -> Self:
-        self._former.append(_become(self))
+        self._previous.append(_set_default(self))
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        _become(self._former.pop())
+        _set_default(self._previous.pop())
 
     @property
     def _world(self) -> World:
@@ -106,7 +106,7 @@ class Client(_sluice.Client):
     def define(self, limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> None:
         """Creates or updates the limits and locks of an embedded client."""
         for key, what in (limits or {}).items():
-            most = in_a_minute(what)
+            most = per_minute(what)
             if key.endswith(":*"):
                 self._set_limit(key[:-2], {"perWorker": {"maxWorkers": 1000}, **json.loads(spec(what))}, most)
             else:
@@ -166,7 +166,7 @@ def _take(client: Client, names: Names, occupy: int, options: Taking, worker: st
     return client.concurrency(names, slots, _takes=True, _worker=worker, **common)
 
 
-MOST_SPENT = 1_000_000
+SPENT_MAX = 1_000_000
 """The maximum magnitude of one `spent()` call. Larger values are clamped."""
 
 
@@ -181,9 +181,9 @@ def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> lis
     else:
         spent = dict.fromkeys([names] if isinstance(names, str) else names, n)
     for key, slots in spent.items():
-        if abs(slots) > MOST_SPENT:
-            _warn(f"spent() counts at most {MOST_SPENT:,} slots of {key} per call; use a larger unit")
-    return [(key, max(-MOST_SPENT, min(slots, MOST_SPENT))) for key, slots in spent.items()]
+        if abs(slots) > SPENT_MAX:
+            _warn(f"spent() counts at most {SPENT_MAX:,} slots of {key} per call; use a larger unit")
+    return [(key, max(-SPENT_MAX, min(slots, SPENT_MAX))) for key, slots in spent.items()]
 
 
 def embedded(limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> Client:
@@ -191,13 +191,13 @@ def embedded(limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()
 
     For example: `embedded({"gpu": 2, "api": "5/s", "customer:*": 1})`.
     """
-    made = Client(_embedded=True)
-    made.define(limits, locks)
-    return made
+    created = Client(_embedded=True)
+    created.define(limits, locks)
+    return created
 
 
-def _become(client: _sluice.Client | None) -> _sluice.Client | None:
-    _embedded.note(client)
+def _set_default(client: _sluice.Client | None) -> _sluice.Client | None:
+    _embedded.update_environment(client)
     return _sluice._use(client)
 
 
@@ -208,9 +208,9 @@ def client() -> Client:
 
 def use(client: Client) -> Client:
     """Sets the default client and returns the previous one."""
-    former = cast(Client, _sluice._current())
-    _become(client)
-    return former
+    previous = cast(Client, _sluice._current())
+    _set_default(client)
+    return previous
 
 
 def lock(key: str, *, shared: bool = False, **options: Unpack[Holding]) -> Lock:

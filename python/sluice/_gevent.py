@@ -20,7 +20,7 @@ from . import _log as _log
 from ._sluice import LoopWaker
 
 
-class Turn:
+class GreenletWaiter:
     """The event that one greenlet waits on. It has the parts of `asyncio.Future` that `LoopWaker` uses."""
 
     def __init__(self) -> None:
@@ -32,52 +32,52 @@ class Turn:
         self._event.set()
 
 
-class Hall:
+class GeventWaker:
     """Wakes the waiting greenlets of one thread."""
 
     def __init__(self, hub: Any) -> None:
         self.loop_waker = LoopWaker()
         self._watcher = hub.loop.io(self.loop_waker.fileno(), 1)
         self._waiting = 0
-        self.turn = Turn
+        self.create_waiter = GreenletWaiter
 
-    def wait(self, turn: Turn) -> None:
+    def wait(self, waiter: GreenletWaiter) -> None:
         """Yields to other greenlets until `waiter` is woken or an exception is raised in this greenlet."""
         if not self._waiting:
             self._watcher.start(self.loop_waker)
         self._waiting += 1
         try:
-            turn._event.wait()
+            waiter._event.wait()
         finally:
             self._waiting -= 1
             if not self._waiting:
                 self._watcher.stop()
 
-    def leave(self) -> None:
+    def stop(self) -> None:
         """Stops watching the socket, even if greenlets are waiting."""
         self._watcher.stop()
 
 
 # One waker per hub, and so per thread.
-_halls: weakref.WeakKeyDictionary[Any, Hall] = weakref.WeakKeyDictionary()
+_wakers: weakref.WeakKeyDictionary[Any, GeventWaker] = weakref.WeakKeyDictionary()
 
 
-def hall() -> Hall | None:
+def gevent_waker() -> GeventWaker | None:
     """Returns this thread's waker, or `None` if `threading` is not patched and so its locks block the thread too."""
     if not monkey.is_module_patched("threading"):
         return None
     hub = gevent.get_hub()
-    found = _halls.get(hub)
+    found = _wakers.get(hub)
     if found is None:
-        found = _halls[hub] = Hall(hub)
+        found = _wakers[hub] = GeventWaker(hub)
     return found
 
 
 def _after_fork() -> None:
     """Discards the inherited wakers, because the child would otherwise consume its parent's wakeups."""
-    for of_parent in list(_halls.values()):
-        of_parent.leave()
-    _halls.clear()
+    for inherited in list(_wakers.values()):
+        inherited.stop()
+    _wakers.clear()
 
 
 os.register_at_fork(after_in_child=_after_fork)

@@ -82,7 +82,7 @@ Spec: TypeAlias = int | str | Rate | Limit | Mapping[str, Any]
 """A limit: a number of slots, a rate such as `"5/s"`, the `spec` of a ConcurrencyLimit, or a result of `look`."""
 
 
-def in_a_minute(what: Spec) -> int | None:
+def per_minute(what: Spec) -> int | None:
     """Returns the slots of a rate string with a one-minute period, such as `500/min` or `500/60s`, or else `None`."""
     rate = Rate.parse(what) if isinstance(what, str) else None
     return rate.slots if rate and rate.per == 60 else None

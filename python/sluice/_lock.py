@@ -30,29 +30,29 @@ class Lock(LockBase):
         self._client = client
         self._shared = shared
         self._options = options
-        self._request = self._ask(options)
+        self._request = self._build_request(options)
         if not key and key != "":
             _warn(f"lock({key!r}) locks nothing; pass the key of a lock")
 
-    def _ask(self, options: Holding) -> Request:
-        ask = self._client.concurrency if self._client else _sluice.concurrency
-        return ask(None, shared=self.key, **options) if self._shared else ask(None, lock=self.key, **options)
+    def _build_request(self, options: Holding) -> Request:
+        build = self._client.concurrency if self._client else _sluice.concurrency
+        return build(None, shared=self.key, **options) if self._shared else build(None, lock=self.key, **options)
 
-    def _waiting(self, blocking: bool, timeout: float) -> Request:
+    def _request_for(self, blocking: bool, timeout: float) -> Request:
         if not blocking:
             if timeout != -1:
                 raise ValueError("can't specify a timeout for a non-blocking call")
-            return self._ask({**self._options, "wait": False, "timeout": None, "max_retries": None})
+            return self._build_request({**self._options, "wait": False, "timeout": None, "max_retries": None})
         if timeout == -1:
             return self._request
         if isinstance(timeout, int | float) and threading.TIMEOUT_MAX < timeout < math.inf:
             raise OverflowError(f"cannot acquire lock {self.key}: timeout {timeout} is too large; use -1 or math.inf")
-        return self._ask({**self._options, "wait": True, "timeout": timeout})
+        return self._build_request({**self._options, "wait": True, "timeout": timeout})
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Like `threading.Lock.acquire`: returns whether the lock was acquired."""
         try:
-            self._retain(self._waiting(blocking, timeout).acquire())
+            self._retain(self._request_for(blocking, timeout).acquire())
         except (AcquireTimeout, NotFree):
             return False
         return True
@@ -60,14 +60,16 @@ class Lock(LockBase):
     async def aacquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Like `acquire()`, for asyncio."""
         try:
-            self._retain(await self._waiting(blocking, timeout).aacquire())
+            self._retain(await self._request_for(blocking, timeout).aacquire())
         except (AcquireTimeout, NotFree):
             return False
         return True
 
     def _acquire_restore(self, _state: None) -> None:
         """Acquires again at the end of `threading.Condition.wait()`, which cannot handle a timeout."""
-        self._retain(self._ask({**self._options, "wait": True, "timeout": math.inf, "max_retries": None}).acquire())
+        self._retain(
+            self._build_request({**self._options, "wait": True, "timeout": math.inf, "max_retries": None}).acquire()
+        )
 
     def locked(self) -> bool:
         """Returns whether the lock is held anywhere in the cluster."""

@@ -9,10 +9,10 @@ import threading
 
 from . import _embedded, _sluice
 
-WITHIN = 10.0
+CLOSE_TIMEOUT = 10.0
 """How long process exit waits for the API server, in seconds."""
 
-LAST = -100
+EXIT_PRIORITY = -100
 """The priority of a `multiprocessing` finalizer that runs after the process has joined its own children."""
 
 
@@ -23,7 +23,7 @@ class _Closer(threading.Thread):
         while threads := _working_threads():
             for thread in threads:
                 thread.join()
-        _sluice._close_all(WITHIN)
+        _sluice._close_all(CLOSE_TIMEOUT)
 
 
 def _working_threads() -> list[threading.Thread]:
@@ -36,24 +36,24 @@ def _working_threads() -> list[threading.Thread]:
 def _close_after_threads() -> None:
     """Closes all clients of a `multiprocessing` child, which may run its finalizers before it joins its threads."""
     if not _working_threads():
-        _sluice._close_all(WITHIN)
+        _sluice._close_all(CLOSE_TIMEOUT)
     elif not any(isinstance(thread, _Closer) for thread in threading.enumerate()):
         # Joining here would deadlock: executors stop their idle threads only after the finalizers.
         _Closer(name="sluice-exit", daemon=False).start()
 
 
-def connected(is_default: bool) -> None:
+def before_connect(is_default: bool) -> None:
     """Prepares this process to connect to a cluster. `is_default` is set for the implicit default client."""
     _embedded.check(is_default)
     # A `multiprocessing` child exits without running `atexit` handlers.
     util = sys.modules.get("multiprocessing.util")
     process = sys.modules.get("multiprocessing.process")
     if util and process and process.parent_process() is not None:
-        util.Finalize(None, _close_after_threads, exitpriority=LAST)
+        util.Finalize(None, _close_after_threads, exitpriority=EXIT_PRIORITY)
         # The finalizers may have run already.
         if util.is_exiting() and _working_threads():
             _close_after_threads()
 
 
-atexit.register(_sluice._close_all, WITHIN)
+atexit.register(_sluice._close_all, CLOSE_TIMEOUT)
 os.register_at_fork(after_in_child=_sluice._after_fork)

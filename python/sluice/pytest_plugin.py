@@ -32,7 +32,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("sluice_cluster", "whether tests may acquire slots on a cluster", type="bool", default=True)
 
 
-def _refuse() -> None:
+def _fail_test() -> None:
     pytest.fail(
         "this test would acquire slots on a cluster; use the sluice_limits fixture, or run with -o sluice_cluster=true"
     )
@@ -41,7 +41,7 @@ def _refuse() -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Forbids cluster connections if `sluice_cluster` is false."""
     if not config.getini("sluice_cluster"):
-        _embedded.forbid(_refuse)
+        _embedded.forbid(_fail_test)
 
 
 @pytest.fixture

@@ -85,7 +85,7 @@ impl Client {
             return built.map_err(|error| not_connected(py, &error));
         }
         let end = py.import("sluice._shutdown")?;
-        end.call_method1("connected", (self._is_default(),))?;
+        end.call_method1("before_connect", (self._is_default(),))?;
         let connected = wait(py, Box::pin(self.options.of_cluster(py)?.connect()))?;
         connected.map_err(|error| not_connected(py, &error))
     }

@@ -27,7 +27,7 @@ pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     if !modules.contains(intern!(py, "gevent.monkey"))? {
         return Ok(None);
     }
-    let hall = py.import("sluice._gevent")?.call_method0("hall")?;
+    let hall = py.import("sluice._gevent")?.call_method0("gevent_waker")?;
     Ok((!hall.is_none()).then_some(hall))
 }
 
@@ -49,7 +49,7 @@ where
             let why = "this greenlet was waiting in the parent process and cannot continue in a forked child";
             return Err(exception(py, "ClientClosed", why));
         };
-        let turn = hall.call_method0(intern!(py, "turn"))?;
+        let turn = hall.call_method0(intern!(py, "create_waiter"))?;
         let (id, waker) = loop_waker.get().wakes(&turn);
         let polled = py.detach(|| Pin::new(future).poll(&mut Context::from_waker(&waker)));
         let waited = match polled {

@@ -145,7 +145,7 @@ fn tell(py: Python<'_>, record: Record) -> PyResult<()> {
     for (name, value) in record.fields {
         fields.set_item(name, value)?;
     }
-    let tell = TELL.import(py, "sluice._log", "tell")?;
+    let tell = TELL.import(py, "sluice._log", "emit")?;
     tell.call1((record.level, record.text, fields)).map(drop)
 }
 

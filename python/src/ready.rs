@@ -36,5 +36,5 @@ where
     (T,): pyo3::call::PyCallArgs<'py>,
 {
     static GIVEN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    GIVEN.import(py, "sluice._aio", "given")?.call1((value,))
+    GIVEN.import(py, "sluice._aio", "resolved")?.call1((value,))
 }

@@ -28,9 +28,9 @@ pub(crate) struct Request {
     /// The explicit client. If `None`, the default client is resolved each time the request is
     /// entered.
     client: Option<Py<Client>>,
-    asked: Asked,
+    args: Asked,
     /// The original keyword arguments, for pickling.
-    given: Option<Py<PyDict>>,
+    kwargs: Option<Py<PyDict>>,
 }
 
 /// A limit or lock that a request is waiting for and its caller already holds. The field names
@@ -40,9 +40,9 @@ struct Overlap {
     is_lock: bool,
     key: String,
     held: u32,
-    asked: u32,
+    requested: u32,
     /// Whether an enclosing block holds it.
-    is_around: bool,
+    is_enclosing: bool,
 }
 
 impl Request {
@@ -55,8 +55,8 @@ impl Request {
     ) -> PyResult<Self> {
         Ok(Self {
             client,
-            asked: Asked::read(py, names, occupy, options)?,
-            given: options.map(|given| given.clone().unbind()),
+            args: Asked::read(py, names, occupy, options)?,
+            kwargs: options.map(|it| it.clone().unbind()),
         })
     }
 
@@ -65,12 +65,12 @@ impl Request {
     fn begin(&self, py: Python<'_>) -> PyResult<(Acquiring, Option<Explanation>)> {
         let client = self.client(py)?;
         let client = client.get();
-        let gives_up = self.asked.gives_up() || client.has_timeout();
+        let gives_up = self.args.gives_up() || client.has_timeout();
         let why = gives_up.then(Explanation::default);
-        let begin = |client: &client::Client| self.asked.begin(client, why.as_ref());
+        let begin = |client: &client::Client| self.args.begin(client, why.as_ref());
         match client.with(py, begin)? {
             Ok(acquiring) => Ok((acquiring, why)),
-            Err(error) => Err(not_granted(py, error.into(), self.asked.named(), None)),
+            Err(error) => Err(not_granted(py, error.into(), self.args.named(), None)),
         }
     }
 
@@ -78,12 +78,12 @@ impl Request {
     /// enclosing `with` statements or in the `loose` slots outside any block.
     fn of_caller(&self, py: Python<'_>, loose: Vec<Token>) -> Vec<Overlap> {
         let mut found: Vec<Overlap> = Vec::new();
-        if !self.asked.waits() {
+        if !self.args.waits() {
             return found;
         }
         let around = around(py).into_iter().map(|token| (token, true));
-        for (token, is_around) in around.chain(loose.into_iter().map(|token| (token, false))) {
-            let Some(asked) = self.asked.asks_for(&token) else {
+        for (token, is_enclosing) in around.chain(loose.into_iter().map(|token| (token, false))) {
+            let Some(requested) = self.args.asks_for(&token) else {
                 continue;
             };
             let (is_lock, key, held) = (token.lock, token.key, token.slots.max(1));
@@ -94,8 +94,8 @@ impl Request {
                     is_lock,
                     key,
                     held,
-                    asked,
-                    is_around,
+                    requested,
+                    is_enclosing,
                 }),
             }
         }
@@ -112,12 +112,12 @@ impl Request {
                 let own = this.of_caller(py, by_this_thread(py)?);
                 if !own.is_empty() {
                     let nested = py.import("sluice._deadlock")?;
-                    nested.call_method1("tell", (slf, own))?;
+                    nested.call_method1("warn_if_deadlock", (slf, own))?;
                 }
                 wait(py, acquiring)?
             }
         };
-        held(py, acquired, || this.asked.named(), why.as_ref())
+        held(py, acquired, || this.args.named(), why.as_ref())
     }
 
     /// Returns a [`Pending`] for the acquired slots. `hand_over` is called just before they are returned.
@@ -127,7 +127,7 @@ impl Request {
         why: Option<Explanation>,
         hand_over: impl FnOnce(&Bound<'_, Slots>) -> PyResult<()> + Send + 'static,
     ) -> Pending {
-        let named = self.asked.named();
+        let named = self.args.named();
         pending(acquiring, move |py, acquired| {
             let Some(slots) = held(py, acquired, || named, why.as_ref())? else {
                 return Ok(py.None());
@@ -163,7 +163,7 @@ impl Request {
                     .call_method1("awarn_and_wait", (slf, own, pending)),
             };
         };
-        let slots = held(py, acquired, || this.asked.named(), why.as_ref())?;
+        let slots = held(py, acquired, || this.args.named(), why.as_ref())?;
         if let Some(slots) = &slots {
             entering.register(slots.bind(py))?;
         }
@@ -249,14 +249,14 @@ impl Request {
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let remade = py.import("sluice._aio")?.getattr("remade")?;
         let slots = PyDict::new(py);
-        for (key, count) in &self.asked.slots {
+        for (key, count) in &self.args.slots {
             slots.set_item(key, count)?;
         }
-        (remade, (&self.client, slots, &self.given)).into_pyobject(py)
+        (remade, (&self.client, slots, &self.kwargs)).into_pyobject(py)
     }
 
     fn __repr__(&self) -> String {
-        let (slots, options) = (self.asked.slots.iter(), self.asked.options());
+        let (slots, options) = (self.args.slots.iter(), self.args.options());
         let slots = slots.map(|(key, slots)| format!("{key}={slots}"));
         let locks = options.lock.iter().map(|key| format!("lock {key}"));
         let shared = options.shared.iter();

@@ -94,7 +94,8 @@ where
         py.check_signals()?;
         // Python delivers asynchronous exceptions only while a Python function is running.
         static LOOK: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        LOOK.import(py, "sluice._aio", "look")?.call0()?;
+        LOOK.import(py, "sluice._aio", "raise_async_exceptions")?
+            .call0()?;
     }
 }
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 PREFECT_LEASE = 300
 HOLDER_MAX = 256
 """The maximum length of a claim's holder description."""
-FRESH = 60.0
+SIZE_TTL = 60.0
 """How long the size of a limit is cached for events, in seconds."""
 
 _names: dict[str, str] = {}
@@ -79,24 +79,24 @@ def lease_of(seconds: float) -> float | None:
 def logger() -> Logger | LoggerAdapter[Any]:
     """Returns the current run's logger, or else Prefect's concurrency logger."""
     try:
-        of_run: Logger | LoggerAdapter[Any] = get_run_logger()
+        result: Logger | LoggerAdapter[Any] = get_run_logger()
     except Exception:
-        of_run = get_logger("concurrency")
-    return of_run
+        result = get_logger("concurrency")
+    return result
 
 
-class Kind(NamedTuple):
+class ApiVersion(NamedTuple):
     """The event prefix and exception types of one version of Prefect's API."""
 
     events: str
-    late: type[Exception]
-    refused: type[Exception]
+    timeout_error: type[Exception]
+    acquire_error: type[Exception]
 
 
-V2 = Kind("prefect.concurrency-limit", AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError)
+V2 = ApiVersion("prefect.concurrency-limit", AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError)
 
 
-class Asked:
+class Call:
     """The state of one call of a Prefect function."""
 
     def __init__(
@@ -104,7 +104,7 @@ class Asked:
         names: str | Iterable[str],
         timeout: float | None,
         labels: Mapping[str, str],
-        kind: Kind = V2,
+        kind: ApiVersion = V2,
         prefix: str = "",
     ) -> None:
         listed = [names] if isinstance(names, str) else names
@@ -118,11 +118,11 @@ class Asked:
         """Converts an error to Prefect's exception, so that existing handlers keep working."""
         # A timeout before the deadline means that `max_retries` was exhausted.
         if isinstance(error, TimeoutError) and self._timeout is not None and error.waited >= self._timeout:
-            late = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {error}"
-            return self._kind.late(late)
-        return self._kind.refused(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {error}")
+            message = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {error}"
+            return self._kind.timeout_error(message)
+        return self._kind.acquire_error(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {error}")
 
-    def say_missing(self, missing: Iterable[str]) -> None:
+    def log_missing(self, missing: Iterable[str]) -> None:
         """Logs the limits that are skipped because they do not exist."""
         if names := [self.keys[key] for key in missing]:
             logger().warning(f"Concurrency limits {names!r} do not exist - skipping acquisition.")
@@ -134,13 +134,13 @@ class Asked:
         if is_lost:
             logger().warning("The slots were lost while they were in use: the limit may have been exceeded.")
 
-    def unknown(self) -> list[str]:
+    def uncached(self) -> list[str]:
         """Returns the limits whose size is not cached or is stale."""
         known = _sizes.setdefault(self._client, {})
-        return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - FRESH]
+        return [key for key in self.keys if key not in known or known[key][0] < time.monotonic() - SIZE_TTL]
 
     @contextmanager
-    def remembering(self, key: str) -> Iterator[list[sluice.Limit | None]]:
+    def caching_size(self, key: str) -> Iterator[list[sluice.Limit | None]]:
         """Caches the size of the limit that the body appends to the yielded list."""
         found: list[sluice.Limit | None] = []
         # Without permission to read limits, events are emitted without sizes.
@@ -149,7 +149,7 @@ class Asked:
         size = "unknown" if not found else str(found[0].slots) if found[0] else None
         _sizes[self._client][key] = time.monotonic(), size
 
-    def there(self) -> list[str]:
+    def existing(self) -> list[str]:
         """Returns the limits that exist."""
         return [key for key in self.keys if _sizes[self._client][key][1] is not None]
 

@@ -12,7 +12,7 @@ import sluice
 from sluice._aio import settled
 
 from ._block import warn_if_collected
-from ._common import Asked, holder_of, if_missing, lease_of
+from ._common import Call, holder_of, if_missing, lease_of
 
 if TYPE_CHECKING:
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
@@ -36,9 +36,9 @@ async def concurrency(
     if not names:
         yield None
         return
-    asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     request = sluice.concurrency(
-        list(asked.keys),
+        list(call.keys),
         occupy,
         timeout=timeout_seconds,
         max_retries=max_retries,
@@ -47,24 +47,24 @@ async def concurrency(
         holder=holder_of(holder),
     )
     fails = strict if raise_on_lease_renewal_failure is None else raise_on_lease_renewal_failure
-    async with held(asked, request, fails=fails) as slots:
+    async with held(call, request, fails=fails) as slots:
         yield slots
 
 
 @asynccontextmanager
-async def held(asked: Asked, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots, None]:
+async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots, None]:
     """Holds slots while the body runs. Losing them cancels the body if `fails` is set, or else logs a warning."""
     try:
         slots = await request.aacquire()
     except sluice.AcquireError as error:
-        raise asked.translated(error) from error
+        raise call.translated(error) from error
     keys: list[str] = []
     events: dict[str, Event | None] = {}
     try:
-        asked.say_missing(slots.missing)
-        await look(asked)
-        keys = [key for key in asked.keys if key not in slots.missing]
-        events = asked.emit("acquired", keys)
+        call.log_missing(slots.missing)
+        await load_sizes(call)
+        keys = [key for key in call.keys if key not in slots.missing]
+        events = call.emit("acquired", keys)
         async with slots if fails else nullcontext():
             try:
                 yield slots
@@ -72,8 +72,8 @@ async def held(asked: Asked, request: sluice.Request, *, fails: bool) -> AsyncGe
                 warn_if_collected(slots, error)
                 raise
     finally:
-        asked.end(slots)
-        asked.emit("released", keys, events)
+        call.end(slots)
+        call.emit("released", keys, events)
 
 
 async def rate_limit(
@@ -85,22 +85,22 @@ async def rate_limit(
     """Takes slots from the named rate limits, waiting until they are available."""
     if not names:
         return
-    asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     holder = holder_of(None)
     try:
         await sluice.arate_limit(
-            list(asked.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder
+            list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder
         )
     except sluice.AcquireError as error:
-        raise asked.translated(error) from error
-    await look(asked)
-    there = asked.there()
-    asked.say_missing(key for key in asked.keys if key not in there)
-    asked.emit("acquired", there)
+        raise call.translated(error) from error
+    await load_sizes(call)
+    existing = call.existing()
+    call.log_missing(key for key in call.keys if key not in existing)
+    call.emit("acquired", existing)
 
 
-async def look(asked: Asked) -> None:
+async def load_sizes(call: Call) -> None:
     """Loads the limit sizes that events include."""
-    for key in asked.unknown():
-        with asked.remembering(key) as found:
+    for key in call.uncached():
+        with call.caching_size(key) as found:
             found.append((await settled(sluice.client()._look([key], False)))[0])

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import sluice
 
 from ._block import guarded, warn_if_collected
-from ._common import Asked, holder_of, if_missing, lease_of
+from ._common import Call, holder_of, if_missing, lease_of
 
 if TYPE_CHECKING:
     from prefect.client.schemas.objects import ConcurrencyLeaseHolder
@@ -33,9 +33,9 @@ def concurrency(
     if not names:
         yield None
         return
-    asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     request = sluice.concurrency(
-        list(asked.keys),
+        list(call.keys),
         occupy,
         timeout=timeout_seconds,
         max_retries=max_retries,
@@ -44,24 +44,24 @@ def concurrency(
         holder=holder_of(holder),
     )
     fails = strict if raise_on_lease_renewal_failure is None else raise_on_lease_renewal_failure
-    with held(asked, request, fails=fails) as slots:
+    with held(call, request, fails=fails) as slots:
         yield slots
 
 
 @guarded
-def held(asked: Asked, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
+def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
     """Holds slots while the body runs. Losing them raises on exit if `fails` is set, or else logs a warning."""
     try:
         slots = request.acquire()
     except sluice.AcquireError as error:
-        raise asked.translated(error) from error
+        raise call.translated(error) from error
     keys: list[str] = []
     events: dict[str, Event | None] = {}
     try:
-        asked.say_missing(slots.missing)
-        look(asked)
-        keys = [key for key in asked.keys if key not in slots.missing]
-        events = asked.emit("acquired", keys)
+        call.log_missing(slots.missing)
+        load_sizes(call)
+        keys = [key for key in call.keys if key not in slots.missing]
+        events = call.emit("acquired", keys)
         with slots if fails else nullcontext():
             try:
                 yield slots
@@ -69,8 +69,8 @@ def held(asked: Asked, request: sluice.Request, *, fails: bool) -> Generator[slu
                 warn_if_collected(slots, error)
                 raise
     finally:
-        asked.end(slots)
-        asked.emit("released", keys, events)
+        call.end(slots)
+        call.emit("released", keys, events)
 
 
 def rate_limit(
@@ -82,21 +82,21 @@ def rate_limit(
     """Takes slots from the named rate limits, blocking until they are available."""
     if not names:
         return
-    asked = Asked(names, timeout_seconds, {"slots-acquired": str(occupy)})
+    call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     try:
         sluice.rate_limit(
-            list(asked.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder_of(None)
+            list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder_of(None)
         )
     except sluice.AcquireError as error:
-        raise asked.translated(error) from error
-    look(asked)
-    there = asked.there()
-    asked.say_missing(key for key in asked.keys if key not in there)
-    asked.emit("acquired", there)
+        raise call.translated(error) from error
+    load_sizes(call)
+    existing = call.existing()
+    call.log_missing(key for key in call.keys if key not in existing)
+    call.emit("acquired", existing)
 
 
-def look(asked: Asked) -> None:
+def load_sizes(call: Call) -> None:
     """Loads the limit sizes that events include."""
-    for key in asked.unknown():
-        with asked.remembering(key) as found:
+    for key in call.uncached():
+        with call.caching_size(key) as found:
             found.append(sluice.client()._look([key], False).wait()[0])

@@ -9,15 +9,15 @@ from prefect.concurrency.v1.asyncio import AcquireConcurrencySlotTimeoutError, C
 
 import sluice
 
-from .._common import Asked, Kind
+from .._common import ApiVersion, Call
 
-V1 = Kind("prefect.concurrency-limit.v1", AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError)
+V1 = ApiVersion("prefect.concurrency-limit.v1", AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError)
 
 
-def ask(names: str | list[str], task_run_id: UUID, timeout: float | None) -> tuple[Asked, sluice.Request]:
+def build_request(names: str | list[str], task_run_id: UUID, timeout: float | None) -> tuple[Call, sluice.Request]:
     """Builds a request for one slot of `tag:NAME` per name. It is idempotent per task run, even across processes."""
-    asked = Asked(names, timeout, {"task_run_id": str(task_run_id)}, V1, prefix="tag:")
-    what = f"{task_run_id} {timeout} {sorted(asked.keys)}"
+    call = Call(names, timeout, {"task_run_id": str(task_run_id)}, V1, prefix="tag:")
+    what = f"{task_run_id} {timeout} {sorted(call.keys)}"
     id = f"prefect-{hashlib.sha256(what.encode()).hexdigest()[:40]}"
     holder = str(task_run_id)
-    return asked, sluice.concurrency(list(asked.keys), timeout=timeout, if_missing="ignore", id=id, holder=holder)
+    return call, sluice.concurrency(list(call.keys), timeout=timeout, if_missing="ignore", id=id, holder=holder)

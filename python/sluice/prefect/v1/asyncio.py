@@ -9,7 +9,7 @@ from uuid import UUID
 from prefect.concurrency.v1.asyncio import AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError
 
 from ..asyncio import held
-from ._common import ask
+from ._common import build_request
 
 __all__ = ["AcquireConcurrencySlotTimeoutError", "ConcurrencySlotAcquisitionError", "concurrency"]
 
@@ -22,6 +22,6 @@ async def concurrency(
     if not names:
         yield
         return
-    asked, request = ask(names, task_run_id, timeout_seconds)
-    async with held(asked, request, fails=False):
+    call, request = build_request(names, task_run_id, timeout_seconds)
+    async with held(call, request, fails=False):
         yield

@@ -7,7 +7,7 @@ from uuid import UUID
 
 from .._block import guarded
 from ..sync import held
-from ._common import ask
+from ._common import build_request
 
 __all__ = ["concurrency"]
 
@@ -20,6 +20,6 @@ def concurrency(
     if not names:
         yield
         return
-    asked, request = ask(names, task_run_id, timeout_seconds)
-    with held(asked, request, fails=False):
+    call, request = build_request(names, task_run_id, timeout_seconds)
+    with held(call, request, fails=False):
         yield
