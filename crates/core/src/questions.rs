@@ -288,6 +288,15 @@ impl Ledger {
         })
     }
 
+    /// Returns the current number of requests ahead of a queued request, in the queue of the limit
+    /// that blocks it.
+    pub fn ahead(&self, uid: &Uid) -> Option<u32> {
+        let request = self.requests.get(uid)?;
+        let (place, namespace) = (request.place(), &request.view().namespace);
+        let cause = self.context.why(place)?;
+        self.context.explain(place, namespace, &cause).ahead
+    }
+
     /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
     /// number of requests ahead of the claim when the patch's message was formatted.
     pub fn ahead_for(&self, patch: &RequestPatch) -> Option<u32> {

@@ -1,8 +1,10 @@
 //! Tests the targets of a claim: missing or undersized limits, families, locks, and limits in other
 //! namespaces.
 
-use serde_json::json;
-use sluice::api::ClaimPhase;
+use kube::api::{Api, ApiResource, DynamicObject};
+use serde_json::{Value, json};
+use sluice::api::{ClaimPhase, SlotClaim};
+use sluice::ledger::ahead_in;
 
 use crate::support::{World, reason_of, tokens_of};
 
@@ -120,5 +122,40 @@ async fn other_namespaces_are_served_where_a_limit_allows_it() {
     guest.claim_granted("g").await;
     let held = world.limit_now("gpu").await;
     assert_eq!(held.lease("g").unwrap()["namespace"], guest.namespace());
+    world.finish().await;
+}
+
+/// Waits until a claim has this reason, and returns its status as the API server stores it.
+async fn stored_status(world: &World, name: &str, reason: Option<&str>) -> Value {
+    let kind = ApiResource::erase::<SlotClaim>(&());
+    let claims: Api<DynamicObject> = Api::namespaced_with(world.client(), world.namespace(), &kind);
+    let status = async || claims.get(name).await.unwrap().data["status"].take();
+    let has_reason = async || status().await["reason"].as_str() == reason;
+    world.eventually("the claim's reason", has_reason).await;
+    status().await
+}
+
+#[tokio::test]
+async fn the_queue_position_is_a_field_and_also_in_the_message_for_earlier_sdks() {
+    let world = World::with_limit("claim-ahead", "gpu", 1).await;
+    world.claim("holder").slots("gpu", 1).create().await;
+    world.claim_granted("holder").await;
+    world.claim("first").slots("gpu", 1).create().await;
+    world.claim("second").slots("gpu", 1).create().await;
+    let third = world.claim("third").slots("gpu", 1);
+    third.with("timeoutSeconds", 0).create().await;
+    for (name, reason, ahead) in [
+        ("third", "SlotTimeout", 2),
+        ("first", "WaitingForSlots", 0),
+        ("second", "WaitingForSlots", 1),
+    ] {
+        let status = stored_status(&world, name, Some(reason)).await;
+        assert_eq!(status["ahead"], ahead, "{status}");
+        assert_eq!(ahead_in(status["message"].as_str().unwrap()), Some(ahead));
+    }
+    world.release_claim("holder").await;
+    world.claim_granted("first").await;
+    let granted = stored_status(&world, "first", None).await;
+    assert_eq!(granted.get("ahead"), None, "{granted}");
     world.finish().await;
 }

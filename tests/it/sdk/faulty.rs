@@ -159,6 +159,14 @@ impl Store for Faulty {
         self.through(Call::Get, self.inner.get(name)).await
     }
 
+    async fn get_with_position(
+        &self,
+        name: &str,
+    ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
+        let get = self.inner.get_with_position(name);
+        self.through(Call::Get, get).await
+    }
+
     async fn of_pod(&self, uid: &str) -> Result<Vec<ClaimVersion>, StoreError> {
         self.through(Call::Get, self.inner.of_pod(uid)).await
     }

@@ -213,7 +213,7 @@ impl Store for Embedded {
                 claim.status.reason = told.reason.into_owned();
                 claim.status.message = told.message;
             }
-            Some((claim, row.ahead))
+            Some((claim, world.ahead(row)))
         }))
     }
 

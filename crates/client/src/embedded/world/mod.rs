@@ -199,6 +199,14 @@ impl World {
         waits.then(|| self.ledger.told(&row.view.uid, |_| true))?
     }
 
+    /// Returns the queue position of a pending claim, or the last one of a claim that was refused.
+    pub(super) fn ahead(&self, row: &Row) -> Option<u32> {
+        match row.phase() {
+            ClaimPhase::Pending => self.ledger.ahead(&row.view.uid),
+            _ => row.ahead,
+        }
+    }
+
     pub(super) fn named(&self, name: &str) -> Option<&Row> {
         self.row(self.names.get(name)?)
     }
