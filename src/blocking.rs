@@ -69,7 +69,7 @@ impl Client {
 pub struct Request(client::Request);
 
 /// Defines builder methods that call the method of the same name on [`client::Request`].
-macro_rules! words {
+macro_rules! delegate {
     ($($word:ident($($name:ident: $kind:ty),*);)*) => {
         impl Request {
             $(
@@ -82,7 +82,7 @@ macro_rules! words {
     };
 }
 
-words! {
+delegate! {
     slots(limit: impl Into<String>, slots: u32);
     occupy(slots: u32);
     lock(lock: impl Into<String>);

@@ -13,7 +13,7 @@ use tracing::debug;
 /// Maximum number of open connections. Accepting another closes the oldest.
 pub(crate) const CONNECTIONS_MAX: usize = 64;
 /// Delay after a failed accept; the process may be out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Accepts connections until this future is dropped, which also closes all open connections.
 pub(crate) async fn accept<C>(listener: TcpListener, serve: impl Fn(TcpStream) -> C)
@@ -42,7 +42,7 @@ pub(crate) async fn next(listener: &TcpListener) -> TcpStream {
             Ok((stream, _)) => return stream,
             Err(error) => {
                 debug!(%error, "failed to accept connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }

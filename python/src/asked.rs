@@ -21,15 +21,15 @@ use crate::spec::template;
 use crate::{time, with};
 
 /// The parsed arguments of a request.
-pub(crate) struct Asked {
+pub(crate) struct RequestArgs {
     pub(crate) slots: Vec<(String, u32)>,
     /// `None` for the common case of a request that only names limits.
-    options: Option<Box<Options>>,
+    options: Option<Box<RequestOptions>>,
 }
 
 /// The keyword options of a request.
 #[derive(Default)]
-pub(crate) struct Options {
+pub(crate) struct RequestOptions {
     pub(crate) lock: Vec<String>,
     pub(crate) shared: Vec<String>,
     timeout: Option<Duration>,
@@ -52,15 +52,15 @@ pub(crate) struct Options {
 
 /// The details of a request that its exceptions include.
 #[derive(Default)]
-pub(crate) struct Named {
+pub(crate) struct ErrorContext {
     /// The requested limits and locks.
     pub(crate) keys: Vec<String>,
     /// Whether the timeout is 0, which means a single attempt.
-    pub(crate) has_no_time: bool,
+    pub(crate) zero_timeout: bool,
 }
 
 /// Extracts a string or an iterable of strings.
-fn texts(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
+fn strings(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     match value.cast::<PyString>() {
         Ok(text) => Ok(vec![text.to_str()?.to_owned()]),
         Err(_) => value
@@ -92,7 +92,7 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
         return pairs.collect();
     }
     let mut wanted: Vec<(String, u32)> = Vec::new();
-    for name in texts(names)? {
+    for name in strings(names)? {
         if !wanted.iter().any(|(known, _)| *known == name) {
             wanted.push((name, occupy));
         }
@@ -100,18 +100,18 @@ fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>>
     Ok(wanted)
 }
 
-impl Options {
-    fn read(given: &Bound<'_, PyDict>) -> PyResult<Self> {
+impl RequestOptions {
+    fn read(kwargs: &Bound<'_, PyDict>) -> PyResult<Self> {
         let mut options = Self::default();
-        for (name, value) in given {
+        for (name, value) in kwargs {
             let name: String = name.extract()?;
             if value.is_none() {
-                warn_if_unknown(given.py(), &name)?;
+                warn_if_unknown(kwargs.py(), &name)?;
                 continue;
             }
             match name.as_str() {
-                "lock" => options.lock = texts(&value)?,
-                "shared" => options.shared = texts(&value)?,
+                "lock" => options.lock = strings(&value)?,
+                "shared" => options.shared = strings(&value)?,
                 "timeout" => {
                     options.timeout = time::limit("timeout", &value)?;
                     options.waits_indefinitely = options.timeout.is_none();
@@ -130,7 +130,7 @@ impl Options {
                 "_worker" => options.worker = Some(value.extract()?),
                 "_takes" => options.takes = value.is_truthy()?,
                 _ => {
-                    let options = given.py().import("sluice._options")?;
+                    let options = kwargs.py().import("sluice._options")?;
                     let why: String = options.call_method1("unknown", (name,))?.extract()?;
                     return Err(PyTypeError::new_err(why));
                 }
@@ -164,9 +164,9 @@ fn if_missing(value: &Bound<'_, PyAny>) -> PyResult<ClaimIfMissing> {
 }
 
 /// The default options.
-static NOTHING_MORE: LazyLock<Options> = LazyLock::new(Options::default);
+static DEFAULT_OPTIONS: LazyLock<RequestOptions> = LazyLock::new(RequestOptions::default);
 
-impl Asked {
+impl RequestArgs {
     pub(crate) fn read(
         py: Python<'_>,
         names: Option<&Bound<'_, PyAny>>,
@@ -174,17 +174,17 @@ impl Asked {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
         let occupy = count(occupy)?;
-        let asked = Self {
+        let args = Self {
             slots: names.map_or(Ok(Vec::new()), |names| wanted(names, occupy))?,
-            options: options.map(Options::read).transpose()?.map(Box::new),
+            options: options.map(RequestOptions::read).transpose()?.map(Box::new),
         };
-        if occupy != 1 || asked.options.is_some() {
+        if occupy != 1 || args.options.is_some() {
             let is_mapping = names.is_some_and(|names| names.cast::<PyMapping>().is_ok());
-            for message in asked.ignored(occupy, is_mapping) {
+            for message in args.ignored(occupy, is_mapping) {
                 warn(py, message)?;
             }
         }
-        Ok(asked)
+        Ok(args)
     }
 
     /// Returns a message for each option that has no effect together with the others.
@@ -192,7 +192,7 @@ impl Asked {
         let options = self.options();
         let has_locks = !options.lock.is_empty() || !options.shared.is_empty();
         let has_only_locks = has_locks && self.slots.is_empty();
-        let has_time =
+        let has_timeout =
             options.waits_indefinitely || options.timeout.is_some_and(|it| !it.is_zero());
         let checks = [
             (
@@ -208,7 +208,7 @@ impl Asked {
                 "create is ignored because it creates only limits; create the lock with `sluice create lock/NAME`",
             ),
             (
-                options.tries_once && has_time,
+                options.tries_once && has_timeout,
                 "timeout is ignored because wait=False tries only once; remove one of them",
             ),
             (
@@ -220,12 +220,12 @@ impl Asked {
         ignored.map(|(_, message)| message)
     }
 
-    pub(crate) fn options(&self) -> &Options {
-        self.options.as_deref().unwrap_or(&NOTHING_MORE)
+    pub(crate) fn options(&self) -> &RequestOptions {
+        self.options.as_deref().unwrap_or(&DEFAULT_OPTIONS)
     }
 
     /// Returns whether the request can fail by not being granted in time.
-    pub(crate) fn gives_up(&self) -> bool {
+    pub(crate) fn can_time_out(&self) -> bool {
         !self.waits() || self.options().timeout.is_some()
     }
 
@@ -238,7 +238,7 @@ impl Asked {
 
     /// Returns how many slots the request needs of a limit or lock that is already held. Shared
     /// locks can be held twice and do not count.
-    pub(crate) fn asks_for(&self, held: &Token) -> Option<u32> {
+    pub(crate) fn slots_needed(&self, held: &Token) -> Option<u32> {
         if held.lock {
             return self.options().lock.contains(&held.key).then_some(1);
         }
@@ -247,25 +247,25 @@ impl Asked {
     }
 
     /// Returns the details to include in this request's exceptions.
-    pub(crate) fn named(&self) -> Named {
+    pub(crate) fn error_context(&self) -> ErrorContext {
         let slots = self.slots.iter().map(|(key, _)| key);
         let options = self.options();
         let locks = options.lock.iter().chain(&options.shared);
-        Named {
+        ErrorContext {
             keys: slots.chain(locks).cloned().collect(),
-            has_no_time: options.timeout == Some(Duration::ZERO),
+            zero_timeout: options.timeout == Some(Duration::ZERO),
         }
     }
 
     /// Starts the acquisition. If it is not granted, the SDK stores the reason in `explanation`.
-    pub(crate) fn begin(
+    pub(crate) fn start(
         &self,
         client: &client::Client,
-        why: Option<&Explanation>,
+        explanation: Option<&Explanation>,
     ) -> Result<Acquiring, AcquireError> {
         let options = self.options();
         if options.takes {
-            return self.take(client, options, why);
+            return self.take(client, options, explanation);
         }
         let mut request = match &options.worker {
             Some(worker) => client.worker(worker.as_str())?.request(),
@@ -294,7 +294,7 @@ impl Asked {
             options.only_latest.as_deref(),
             Request::only_latest,
         );
-        request = with(request, why, Request::explain);
+        request = with(request, explanation, Request::explain);
         if options.waits_indefinitely {
             request = request.no_timeout();
         }
@@ -313,8 +313,8 @@ impl Asked {
     fn take(
         &self,
         client: &client::Client,
-        options: &Options,
-        why: Option<&Explanation>,
+        options: &RequestOptions,
+        explanation: Option<&Explanation>,
     ) -> Result<Acquiring, AcquireError> {
         let none: [&str; 0] = [];
         let mut request = match &options.worker {
@@ -331,7 +331,7 @@ impl Asked {
         request = with(request, options.max_retries, RateLimit::max_retries);
         request = with(request, options.holder.as_deref(), RateLimit::holder);
         request = with(request, options.priority, RateLimit::priority);
-        request = with(request, why, RateLimit::explain);
+        request = with(request, explanation, RateLimit::explain);
         let tries_once = options.tries_once;
         Ok(Acquiring::Other(Box::pin(async move {
             match tries_once {
@@ -346,14 +346,14 @@ impl Asked {
 /// An acquisition in progress.
 pub(crate) enum Acquiring {
     Waits(Acquisition),
-    Other(Pin<Box<dyn Future<Output = Acquired> + Send>>),
+    Other(Pin<Box<dyn Future<Output = AcquireResult> + Send>>),
 }
 
 /// The result of an acquisition. `None` for a rate limit, whose slots are not held.
-pub(crate) type Acquired = Result<Option<client::Slots>, TryAcquireError>;
+pub(crate) type AcquireResult = Result<Option<client::Slots>, TryAcquireError>;
 
 impl Future for Acquiring {
-    type Output = Acquired;
+    type Output = AcquireResult;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut *self {

@@ -11,14 +11,14 @@ use sluice::api::key::QualifiedKey;
 use sluice::client::store::{Store as _, StoreError};
 use sluice::client::{self, ClaimRef, Embedded, EmbeddedError, Limits};
 
-use crate::connection::{Connection, close, remember};
-use crate::errors::{exception, invalid, not_connected, refused};
+use crate::connection::{Connection, close, register};
+use crate::errors::{acquire_error, exception, invalid, not_connected};
 use crate::locks::Locks;
 use crate::options::Options;
 use crate::pending::{Pending, pending};
-use crate::process::Own;
+use crate::process::ForkLocal;
 use crate::request::Request;
-use crate::seen::seen;
+use crate::seen::to_py_limit;
 use crate::site::Site;
 use crate::slots::Slots;
 use crate::spec::template;
@@ -31,7 +31,7 @@ pub(crate) struct Client {
     options: Options,
     connection: Arc<Mutex<Connection>>,
     /// The store of an embedded client.
-    embedded: Option<Own<Arc<Embedded>>>,
+    embedded: Option<ForkLocal<Arc<Embedded>>>,
     /// Whether this is the implicit default client, which is replaced on the next use after it is
     /// closed.
     is_default: AtomicBool,
@@ -46,18 +46,18 @@ impl Client {
         py: Python<'_>,
         work: impl FnOnce(&client::Client) -> T,
     ) -> PyResult<T> {
-        logs::look(py)?;
+        logs::sync_level(py)?;
         let is_closed = match &*locked(&self.connection) {
             Connection::Open(own) if let Some(client) = own.get() => return Ok(work(client)),
             connection => matches!(connection, Connection::Closed),
         };
         if is_closed {
-            let why = "the client is closed; create a new client";
-            return Err(exception(py, "ClientClosed", why));
+            let message = "the client is closed; create a new client";
+            return Err(exception(py, "ClientClosed", message));
         }
         let connected = self.connect(py)?;
         if locked(&self.connection).open(&connected) {
-            remember(&self.connection);
+            register(&self.connection);
         }
         // If another thread connected first, this connection serves only the current request.
         Ok(work(&connected))
@@ -74,7 +74,7 @@ impl Client {
     }
 
     /// Returns whether this is an implicit default client that was closed and can be replaced.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_replaceable(&self) -> bool {
         self.was_closed.load(Ordering::Relaxed) && self.is_default.load(Ordering::Relaxed)
     }
 
@@ -84,17 +84,17 @@ impl Client {
             let built = self.options.builder(py)?.store(store).build();
             return built.map_err(|error| not_connected(py, &error));
         }
-        let end = py.import("sluice._shutdown")?;
-        end.call_method1("before_connect", (self._is_default(),))?;
-        let connected = wait(py, Box::pin(self.options.of_cluster(py)?.connect()))?;
+        let shutdown = py.import("sluice._shutdown")?;
+        shutdown.call_method1("before_connect", (self._is_default(),))?;
+        let connected = wait(py, Box::pin(self.options.cluster_builder(py)?.connect()))?;
         connected.map_err(|error| not_connected(py, &error))
     }
 
     /// Returns the store of an embedded client.
     fn limits(&self, py: Python<'_>) -> PyResult<Arc<Embedded>> {
         let Some(embedded) = &self.embedded else {
-            let why = "only an embedded client can define limits; on a cluster, create them with kubectl or with create=";
-            return Err(invalid(why));
+            let message = "only an embedded client can define limits; on a cluster, create them with kubectl or with create=";
+            return Err(invalid(message));
         };
         embedded.get().cloned().ok_or_else(|| forked(py))
     }
@@ -103,9 +103,9 @@ impl Client {
 /// Returns the error for using embedded limits in a forked child. They serve only the process that
 /// created them.
 fn forked(py: Python<'_>) -> PyErr {
-    let why = "embedded limits belong to the process that created them and cannot be used in a forked child; \
+    let message = "embedded limits belong to the process that created them and cannot be used in a forked child; \
                create new limits in the child, or use a cluster";
-    exception(py, "ClientClosed", why)
+    exception(py, "ClientClosed", message)
 }
 
 #[pymethods]
@@ -129,11 +129,11 @@ impl Client {
             None => None,
             // Share the limits of another client.
             Some(of) if let Ok(of) = of.cast::<Client>() => {
-                Some(Own::new(of.get().limits(of.py())?))
+                Some(ForkLocal::new(of.get().limits(of.py())?))
             }
             Some(_) => {
-                let made = Embedded::new(Limits::new()).map_err(invalid)?;
-                Some(Own::new(Arc::new(made)))
+                let created = Embedded::new(Limits::new()).map_err(invalid)?;
+                Some(ForkLocal::new(Arc::new(created)))
             }
         };
         Ok(Self {
@@ -174,9 +174,10 @@ impl Client {
     fn _spent(&self, py: Python<'_>, spent: Vec<(String, i64)>) -> PyResult<()> {
         for (key, _) in &spent {
             let checked = QualifiedKey::check(key);
-            checked.map_err(|why| exception(py, "Denied", format!("limit {key:?}: {why}")))?;
+            checked
+                .map_err(|message| exception(py, "Denied", format!("limit {key:?}: {message}")))?;
         }
-        logs::look(py)?;
+        logs::sync_level(py)?;
         let mut connection = locked(&self.connection);
         for (key, slots) in spent {
             connection.spent(key, slots);
@@ -229,7 +230,7 @@ impl Client {
             }
         };
         Ok(pending(found, |py, found| {
-            let found = found.into_iter().map(|status| seen(py, status));
+            let found = found.into_iter().map(|status| to_py_limit(py, status));
             let found = found.collect::<PyResult<Vec<_>>>()?;
             Ok(PyTuple::new(py, found)?.into_any().unbind())
         }))
@@ -247,7 +248,7 @@ impl Client {
         let site = Site::of_application(py);
         Ok(pending(resumed, |py, resumed| match resumed {
             Ok(slots) => Ok(Py::new(py, Slots::acquired_at(slots, site))?.into_any()),
-            Err(error) => Err(refused(py, error.into())),
+            Err(error) => Err(acquire_error(py, error.into())),
         }))
     }
 
@@ -278,7 +279,7 @@ impl Client {
             }
         };
         Ok(pending(closed, |py, report| {
-            logs::end(py);
+            logs::stop(py);
             let left = report.held.into_iter().chain(report.unreleased);
             let left: Vec<String> = left.collect();
             Ok(PyTuple::new(py, left)?.into_any().unbind())

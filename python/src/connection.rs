@@ -7,25 +7,25 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use sluice::client;
 
-use crate::process::Own;
-use crate::wait::{note_end, wait};
+use crate::process::ForkLocal;
+use crate::wait::{on_exit, wait};
 use crate::{locked, logs};
 
 /// Maximum number of limits for which `spent()` is recorded before the client has connected.
-const EARLY_MAX: usize = 1_000;
+const EARLY_SPENT_MAX: usize = 1_000;
 
 /// The connection state of one client.
 pub(crate) enum Connection {
     /// Not connected yet. Holds the slots that were reported as spent, to be charged to the first
     /// request.
-    None(Own<HashMap<String, i64>>),
-    Open(Own<client::Client>),
+    None(ForkLocal<HashMap<String, i64>>),
+    Open(ForkLocal<client::Client>),
     Closed,
 }
 
 impl Default for Connection {
     fn default() -> Self {
-        Self::None(Own::new(HashMap::new()))
+        Self::None(ForkLocal::new(HashMap::new()))
     }
 }
 
@@ -39,29 +39,30 @@ impl Connection {
         for (limit, slots) in early.get_mut().into_iter().flatten() {
             client.spent(limit.as_str(), *slots);
         }
-        *self = Self::Open(Own::new(client.clone()));
+        *self = Self::Open(ForkLocal::new(client.clone()));
         true
     }
 
     /// Records slots that were spent on a limit. Does nothing if the client is closed.
     pub(crate) fn spent(&mut self, limit: String, slots: i64) {
         match self {
-            Self::Open(own) => {
-                if let Some(client) = own.get() {
+            Self::Open(local) => {
+                if let Some(client) = local.get() {
                     client.spent(limit, slots);
                 }
             }
             Self::None(early) => {
-                if early.is_copy() {
-                    *early = Own::new(HashMap::new());
+                if early.is_inherited() {
+                    *early = ForkLocal::new(HashMap::new());
                 }
                 let early = early.get_mut();
-                let early = early.filter(|it| it.len() < EARLY_MAX || it.contains_key(&limit));
+                let early =
+                    early.filter(|it| it.len() < EARLY_SPENT_MAX || it.contains_key(&limit));
                 if let Some(early) = early {
                     let owed = early.entry(limit).or_default();
                     *owed = owed.saturating_add(slots);
                 } else {
-                    tracing::warn!(target: "sluice::python", "ignoring spent(): more than {EARLY_MAX} limits were reported before the first request");
+                    tracing::warn!(target: "sluice::python", "ignoring spent(): more than {EARLY_SPENT_MAX} limits were reported before the first request");
                 }
             }
             Self::Closed => {}
@@ -73,7 +74,7 @@ impl Connection {
 static CONNECTIONS: Mutex<Vec<Weak<Mutex<Connection>>>> = Mutex::new(Vec::new());
 
 /// Registers a connection without keeping it alive.
-pub(crate) fn remember(connection: &Arc<Mutex<Connection>>) {
+pub(crate) fn register(connection: &Arc<Mutex<Connection>>) {
     locked(&CONNECTIONS).push(Arc::downgrade(connection));
 }
 
@@ -89,24 +90,24 @@ fn connections() -> Vec<Arc<Mutex<Connection>>> {
 pub(crate) fn _after_fork() {
     for connection in connections() {
         let mut connection = locked(&connection);
-        if let Connection::Open(own) = &*connection
-            && let Some(client) = own.get()
+        if let Connection::Open(local) = &*connection
+            && let Some(client) = local.get()
         {
             client.after_fork();
         }
-        if let Connection::Open(own) = std::mem::take(&mut *connection) {
+        if let Connection::Open(local) = std::mem::take(&mut *connection) {
             // Never drop the parent's client: its threads do not exist here, and its mutexes may
             // stay locked.
-            std::mem::forget(own);
+            std::mem::forget(local);
         }
     }
-    crate::process::note_fork();
+    crate::process::on_fork();
 }
 
 /// Closes all clients at process exit, releasing their held and pooled claims.
 #[pyfunction]
 pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
-    note_end();
+    on_exit();
     let within = Duration::try_from_secs_f64(within).unwrap_or_default();
     let closing: Vec<_> = connections()
         .iter()
@@ -116,14 +117,14 @@ pub(crate) fn _close_all(py: Python<'_>, within: f64) -> PyResult<()> {
     for closing in closing {
         let _ = wait(py, Box::pin(closing))?;
     }
-    logs::end(py);
+    logs::stop(py);
     Ok(())
 }
 
 /// Closes a connection permanently and returns its client.
 pub(crate) fn close(connection: &Mutex<Connection>) -> Option<client::Client> {
     match std::mem::replace(&mut *locked(connection), Connection::Closed) {
-        Connection::Open(own) => own.take(),
+        Connection::Open(local) => local.take(),
         _ => None,
     }
 }

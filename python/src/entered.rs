@@ -166,7 +166,7 @@ fn enclosing(py: Python<'_>) -> Vec<u64> {
 }
 
 /// Returns the grants of the `with` statements that enclose this call.
-pub(crate) fn around(py: Python<'_>) -> Vec<Token> {
+pub(crate) fn enclosing_tokens(py: Python<'_>) -> Vec<Token> {
     let ids = enclosing(py);
     let registry = locked(&REGISTRY);
     let entries = ids.iter().filter_map(|id| registry.entries.get(id));

@@ -12,15 +12,15 @@ use sluice::client::{
 };
 use sluice::ledger::Reason;
 
-use crate::asked::Named;
-use crate::seen::seen;
+use crate::asked::ErrorContext;
+use crate::seen::to_py_limit;
 
 /// Creates an exception of the named class in `sluice._errors`.
 pub(crate) fn exception(py: Python<'_>, class: &str, message: impl Into<String>) -> PyErr {
-    raised(py, class, message.into(), None).unwrap_or_else(|error| error)
+    build_exception(py, class, message.into(), None).unwrap_or_else(|error| error)
 }
 
-fn raised(
+fn build_exception(
     py: Python<'_>,
     class: &str,
     message: String,
@@ -36,16 +36,16 @@ pub(crate) fn invalid(why: impl ToString) -> PyErr {
 }
 
 /// Converts an acquisition error for which no request details are available.
-pub(crate) fn refused(py: Python<'_>, error: TryAcquireError) -> PyErr {
-    not_granted(py, error, Named::default(), None)
+pub(crate) fn acquire_error(py: Python<'_>, error: TryAcquireError) -> PyErr {
+    not_granted(py, error, ErrorContext::default(), None)
 }
 
 /// Like [`acquire_error`], but adds the request's details and obstacles as attributes.
 pub(crate) fn not_granted(
     py: Python<'_>,
     error: TryAcquireError,
-    named: Named,
-    why: Option<&Explanation>,
+    context: ErrorContext,
+    explanation: Option<&Explanation>,
 ) -> PyErr {
     let (class, request, waited) = match &error {
         TryAcquireError::Full { request, .. } => ("NotFree", request.as_str(), None),
@@ -64,30 +64,34 @@ pub(crate) fn not_granted(
         },
         _ => ("AcquireError", "", None),
     };
-    let message = describe(&error, &named);
-    let made = || -> PyResult<PyErr> {
-        let obstacles = why.map(Explanation::obstacles).unwrap_or_default();
+    let message = describe(&error, &context);
+    let build = || -> PyResult<PyErr> {
+        let obstacles = explanation.map(Explanation::obstacles).unwrap_or_default();
         let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
-        let limits: Vec<_> = limits.map(|it| seen(py, it)).collect::<PyResult<_>>()?;
+        let limits: Vec<_> = limits
+            .map(|it| to_py_limit(py, it))
+            .collect::<PyResult<_>>()?;
         let attributes = PyDict::new(py);
         attributes.set_item("request", request)?;
-        attributes.set_item("keys", PyTuple::new(py, &named.keys)?)?;
+        attributes.set_item("keys", PyTuple::new(py, &context.keys)?)?;
         attributes.set_item("waited", waited.unwrap_or_default().as_secs_f64())?;
         attributes.set_item("limits", PyTuple::new(py, limits)?)?;
         attributes.set_item("ahead", obstacles.ahead)?;
-        raised(py, class, message, Some(&attributes))
+        build_exception(py, class, message, Some(&attributes))
     };
-    made().unwrap_or_else(|error| error)
+    build().unwrap_or_else(|error| error)
 }
 
 /// Formats an acquisition error, with advice for Python callers.
-fn describe(error: &TryAcquireError, named: &Named) -> String {
+fn describe(error: &TryAcquireError, context: &ErrorContext) -> String {
     match error {
         TryAcquireError::Full { .. } => format!("{error}; try again later, or wait for it"),
         TryAcquireError::Acquire(error) => match error {
             AcquireError::Timeout {
                 request, detail, ..
-            } if named.has_no_time => format!("{request} is not free: {detail}{}", advice(error)),
+            } if context.zero_timeout => {
+                format!("{request} is not free: {detail}{}", advice(error))
+            }
             AcquireError::Missing { .. } => replace_pod_advice(error.to_string()),
             _ => format!("{error}{}", advice(error)),
         },
@@ -152,15 +156,15 @@ pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
 }
 
 /// Converts a lock manager error.
-pub(crate) fn of_lock(py: Python<'_>, error: LockError) -> PyErr {
+pub(crate) fn lock_error(py: Python<'_>, error: LockError) -> PyErr {
     match error {
         LockError::Acquire { key, error } => {
             let keys = vec![key];
-            let named = Named {
+            let context = ErrorContext {
                 keys,
-                ..Named::default()
+                ..ErrorContext::default()
             };
-            not_granted(py, error.into(), named, None)
+            not_granted(py, error.into(), context, None)
         }
         LockError::NotHolder { .. } => exception(py, "LockNotHeld", error.to_string()),
         error => exception(py, "Unavailable", error.to_string()),

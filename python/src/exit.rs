@@ -18,7 +18,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
 use crate::entered::{self, Entry};
-use crate::ready::{done, given};
+use crate::ready::{done, resolved};
 use crate::request::Request;
 use crate::site::{Site, code_of, frame, in_destructor, line_of};
 use crate::slots::Slots;
@@ -125,7 +125,7 @@ impl Exit {
             false => py.None(),
             true if owner.is_instance_of::<Request>() => done(py)?.into_any(),
             // As with `asyncio.Lock`, the result can be passed to `create_task`.
-            true => given(py, py.None())?.unbind(),
+            true => resolved(py, py.None())?.unbind(),
         })
     }
 }
@@ -227,7 +227,7 @@ impl Entering {
         let is_private = is_reserved && self.frame.is_some();
         let caller = (!is_private).then(|| entered::caller(py)).transpose()?;
         let watch = match self.is_async {
-            true => watch::note(py, held)?,
+            true => watch::register(py, held)?,
             false => None,
         };
         let entry = Entry {
@@ -247,7 +247,7 @@ impl Entering {
     /// Like [`Entering::register`], for `__enter__`.
     pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
         if self.frame.is_none() {
-            acquired::note(slots.py(), slots.get())?;
+            acquired::record(slots.py(), slots.get())?;
         }
         self.register(slots)
     }

@@ -17,47 +17,47 @@ use pyo3::types::PyDict;
 
 use crate::errors::exception;
 use crate::pending::LoopWaker;
-use crate::process::Own;
+use crate::process::ForkLocal;
 
 /// Returns this thread's `sluice._gevent.GeventWaker`, or `None` if gevent is not in use.
-pub(crate) fn hall(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
+pub(crate) fn gevent_waker(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
     let modules = MODULES.import(py, "sys", "modules")?;
     // Check without importing gevent, because most applications do not use it.
     if !modules.contains(intern!(py, "gevent.monkey"))? {
         return Ok(None);
     }
-    let hall = py.import("sluice._gevent")?.call_method0("gevent_waker")?;
-    Ok((!hall.is_none()).then_some(hall))
+    let gevent_waker = py.import("sluice._gevent")?.call_method0("gevent_waker")?;
+    Ok((!gevent_waker.is_none()).then_some(gevent_waker))
 }
 
 /// Blocks this greenlet until the future is ready. An exception raised in the greenlet, such as
 /// `gevent.Timeout`, drops the future and so cancels the request.
-pub(crate) fn wait<F>(hall: &Bound<'_, PyAny>, future: F) -> PyResult<F::Output>
+pub(crate) fn wait<F>(gevent_waker: &Bound<'_, PyAny>, future: F) -> PyResult<F::Output>
 where
     F: Future + Send + Unpin,
     F::Output: Send,
 {
-    let py = hall.py();
-    let loop_waker = hall
+    let py = gevent_waker.py();
+    let loop_waker = gevent_waker
         .getattr(intern!(py, "loop_waker"))?
         .cast_into::<LoopWaker>()?;
     // A forked child inherits copies of all greenlets.
-    let mut future = Own::new(future);
+    let mut future = ForkLocal::new(future);
     loop {
         let Some(future) = future.get_mut() else {
-            let why = "this greenlet was waiting in the parent process and cannot continue in a forked child";
-            return Err(exception(py, "ClientClosed", why));
+            let message = "this greenlet was waiting in the parent process and cannot continue in a forked child";
+            return Err(exception(py, "ClientClosed", message));
         };
-        let turn = hall.call_method0(intern!(py, "create_waiter"))?;
-        let (id, waker) = loop_waker.get().wakes(&turn);
+        let waiter = gevent_waker.call_method0(intern!(py, "create_waiter"))?;
+        let (id, waker) = loop_waker.get().waker_for(&waiter);
         let polled = py.detach(|| Pin::new(future).poll(&mut Context::from_waker(&waker)));
         let waited = match polled {
             Poll::Ready(done) => {
                 loop_waker.get().forget(id);
                 return Ok(done);
             }
-            Poll::Pending => hall.call_method1(intern!(py, "wait"), (turn,)),
+            Poll::Pending => gevent_waker.call_method1(intern!(py, "wait"), (waiter,)),
         };
         loop_waker.get().forget(id);
         waited?;

@@ -8,14 +8,14 @@ use pyo3::prelude::*;
 use sluice::client::{self, Token};
 
 use crate::locked;
-use crate::process::Own;
+use crate::process::ForkLocal;
 use crate::site::{Site, warn};
-use crate::wait::has_ended;
+use crate::wait::is_exiting;
 
 /// Acquired slots, shared between their Python object and its observers.
 pub(crate) struct Held {
     /// `None` after the release.
-    guard: Mutex<Option<Own<client::Slots>>>,
+    guard: Mutex<Option<ForkLocal<client::Slots>>>,
     /// The call site that acquired the slots, or `None` if it is unknown. Set when they are handed
     /// to the application.
     site: OnceLock<Option<Site>>,
@@ -33,7 +33,7 @@ impl Held {
     /// Wraps the SDK's guard.
     pub(crate) fn new(slots: client::Slots) -> Self {
         Self {
-            guard: Mutex::new(Some(Own::new(slots))),
+            guard: Mutex::new(Some(ForkLocal::new(slots))),
             site: OnceLock::new(),
         }
     }
@@ -46,17 +46,20 @@ impl Held {
 
     /// Calls `read` with the guard. Returns `None` after the release, and in a forked child.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&client::Slots) -> T) -> Option<T> {
-        locked(&self.guard).as_ref().and_then(Own::get).map(read)
+        locked(&self.guard)
+            .as_ref()
+            .and_then(ForkLocal::get)
+            .map(read)
     }
 
     /// Removes the guard, which releases when it is dropped. A forked child never gets its parent's guard.
     pub(crate) fn take(&self) -> Option<client::Slots> {
-        locked(&self.guard).take().and_then(Own::take)
+        locked(&self.guard).take().and_then(ForkLocal::take)
     }
 
     /// Restores a guard that was removed.
     pub(crate) fn restore(&self, slots: client::Slots) {
-        *locked(&self.guard) = Some(Own::new(slots));
+        *locked(&self.guard) = Some(ForkLocal::new(slots));
     }
 
     /// Returns whether the guard was removed.
@@ -69,7 +72,7 @@ impl Held {
         let valid = self.take().filter(|slots| slots.check().is_ok());
         let tokens = valid.map(|slots| slots.tokens()).unwrap_or_default();
         let site = self.site.get();
-        let Some(site) = site.filter(|_| !tokens.is_empty() && !has_ended()) else {
+        let Some(site) = site.filter(|_| !tokens.is_empty() && !is_exiting()) else {
             return Ok(());
         };
         let grants: Vec<String> = tokens.iter().map(describe).collect();

@@ -78,9 +78,9 @@ fn push_pruning<T>(list: &mut Vec<T>, item: T, is_live: impl FnMut(&T) -> bool) 
 }
 
 /// Applies a builder method if the value is set.
-fn with<B, T>(builder: B, given: Option<T>, say: impl FnOnce(B, T) -> B) -> B {
-    match given {
-        Some(given) => say(builder, given),
+fn with<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
+    match value {
+        Some(value) => set(builder, value),
         None => builder,
     }
 }

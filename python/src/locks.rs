@@ -6,14 +6,14 @@ use pyo3::prelude::*;
 use sluice::api::LockSpec;
 use sluice::client::{self, LockError, LockManager as _};
 
-use crate::errors::{exception, of_lock};
+use crate::errors::{exception, lock_error};
 use crate::pending::{Pending, pending};
-use crate::process::Own;
+use crate::process::ForkLocal;
 use crate::time::limit;
 
 /// Wraps the SDK's lock manager.
 #[pyclass(frozen, module = "sluice._sluice", name = "LockManager")]
-pub(crate) struct Locks(Own<client::Locks>);
+pub(crate) struct Locks(ForkLocal<client::Locks>);
 
 /// Parses the option `name`. Returns `None` for no limit.
 fn time(name: &str, value: Option<&Bound<'_, PyAny>>) -> PyResult<Option<Duration>> {
@@ -24,32 +24,32 @@ impl Locks {
     /// Wraps `locks`. As users of lock managers expect, missing locks are created on demand; they
     /// are deleted after an hour without use.
     pub(crate) fn new(locks: client::Locks) -> Self {
-        Self(Own::new(locks.create_missing(LockSpec::default())))
+        Self(ForkLocal::new(locks.create_missing(LockSpec::default())))
     }
 
-    fn ask<T, F>(
+    fn run<T, F>(
         &self,
         py: Python<'_>,
-        ask: impl FnOnce(client::Locks) -> F,
-        answer: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+        operation: impl FnOnce(client::Locks) -> F,
+        convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Pending>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, LockError>> + Send + 'static,
     {
         let Some(locks) = self.0.get() else {
-            let why =
+            let message =
                 "this lock manager belongs to the parent process; get a new one from the client";
-            return Err(exception(py, "ClientClosed", why));
+            return Err(exception(py, "ClientClosed", message));
         };
-        Ok(pending(ask(locks.clone()), |py, done| match done {
-            Ok(done) => answer(py, done),
-            Err(error) => Err(of_lock(py, error)),
+        Ok(pending(operation(locks.clone()), |py, done| match done {
+            Ok(done) => convert(py, done),
+            Err(error) => Err(lock_error(py, error)),
         }))
     }
 }
 
-fn truth(py: Python<'_>, value: bool) -> PyResult<Py<PyAny>> {
+fn to_py_bool(py: Python<'_>, value: bool) -> PyResult<Py<PyAny>> {
     Ok(value.into_pyobject(py)?.to_owned().into_any().unbind())
 }
 
@@ -67,7 +67,7 @@ impl Locks {
         let (timeout, hold) = (time("timeout", timeout)?, time("hold", hold)?);
         let acquire =
             |locks: client::Locks| async move { locks.acquire(&key, &holder, timeout, hold).await };
-        self.ask(py, acquire, truth)
+        self.run(py, acquire, to_py_bool)
     }
 
     /// Releases the lock and returns whether `holder` held it. Fails if another holder has it.
@@ -79,24 +79,24 @@ impl Locks {
                 Err(error) => Err(error),
             }
         };
-        self.ask(py, release, truth)
+        self.run(py, release, to_py_bool)
     }
 
     fn holder(&self, py: Python<'_>, key: String) -> PyResult<Pending> {
-        let look = |locks: client::Locks| async move { locks.holder(&key).await };
-        self.ask(py, look, |py, holder| {
+        let query = |locks: client::Locks| async move { locks.holder(&key).await };
+        self.run(py, query, |py, holder| {
             Ok(holder.into_pyobject(py)?.into_any().unbind())
         })
     }
 
     fn is_locked(&self, py: Python<'_>, key: String) -> PyResult<Pending> {
-        let look = |locks: client::Locks| async move { locks.is_locked(&key).await };
-        self.ask(py, look, truth)
+        let query = |locks: client::Locks| async move { locks.is_locked(&key).await };
+        self.run(py, query, to_py_bool)
     }
 
     fn is_lock_holder(&self, py: Python<'_>, key: String, holder: String) -> PyResult<Pending> {
-        let look = |locks: client::Locks| async move { locks.is_lock_holder(&key, &holder).await };
-        self.ask(py, look, truth)
+        let query = |locks: client::Locks| async move { locks.is_lock_holder(&key, &holder).await };
+        self.run(py, query, to_py_bool)
     }
 
     #[pyo3(signature = (key, timeout=None))]
@@ -108,6 +108,6 @@ impl Locks {
     ) -> PyResult<Pending> {
         let timeout = time("timeout", timeout)?;
         let wait = |locks: client::Locks| async move { locks.wait_for(&key, timeout).await };
-        self.ask(py, wait, truth)
+        self.run(py, wait, to_py_bool)
     }
 }

@@ -22,26 +22,26 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::locked;
 use crate::process::generation;
-use crate::wait::has_ended;
+use crate::wait::is_exiting;
 
 /// Queue capacity. On overflow the oldest record is dropped.
 const RECORDS_MAX: usize = 1_000;
 /// The background thread exits after being idle for this long.
-const IDLE_MAX: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long process exit or closing a client waits for the background thread.
-const ENDS_WITHIN: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum fork depth at which logging works. Each generation has a separate queue, because the
 /// parent's queue may be locked by a thread that does not exist in the child.
 const GENERATIONS_MAX: usize = 8;
 /// An unused level that detects configuration changes: `logging` caches whether it is enabled, and
 /// clears that cache whenever any level is set.
-const ASKED: u32 = 7;
+const SENTINEL_LEVEL: u32 = 7;
 
 /// The lowest enabled `logging` level.
 static LEVEL: AtomicU32 = AtomicU32::new(u32::MAX);
 static QUEUES: [Queue; GENERATIONS_MAX] = [const { Queue::new() }; GENERATIONS_MAX];
 /// Whether the queue may be non-empty.
-static WAITS: AtomicBool = AtomicBool::new(false);
+static HAS_RECORDS: AtomicBool = AtomicBool::new(false);
 
 struct Record {
     level: u32,
@@ -57,9 +57,9 @@ struct Queue {
 struct State {
     records: VecDeque<Record>,
     /// Whether the background thread is running.
-    runs: bool,
+    is_running: bool,
     /// Whether the background thread must stop.
-    ends: bool,
+    is_stopping: bool,
 }
 
 impl Queue {
@@ -67,8 +67,8 @@ impl Queue {
         Self {
             state: Mutex::new(State {
                 records: VecDeque::new(),
-                runs: false,
-                ends: false,
+                is_running: false,
+                is_stopping: false,
             }),
             changed: Condvar::new(),
         }
@@ -80,10 +80,10 @@ impl Queue {
             state.records.pop_front();
         }
         state.records.push_back(record);
-        WAITS.store(true, Ordering::Release);
-        if !state.runs && !state.ends && !has_ended() {
+        HAS_RECORDS.store(true, Ordering::Release);
+        if !state.is_running && !state.is_stopping && !is_exiting() {
             let thread = std::thread::Builder::new().name("sluice-log".to_owned());
-            state.runs = thread.spawn(move || self.run()).is_ok();
+            state.is_running = thread.spawn(move || self.run()).is_ok();
         }
         self.changed.notify_all();
     }
@@ -92,16 +92,18 @@ impl Queue {
     fn run(&self) {
         let mut state = locked(&self.state);
         loop {
-            let is_idle = |state: &mut State| state.records.is_empty() && !state.ends;
-            let waited = self.changed.wait_timeout_while(state, IDLE_MAX, is_idle);
+            let is_idle = |state: &mut State| state.records.is_empty() && !state.is_stopping;
+            let waited = self
+                .changed
+                .wait_timeout_while(state, IDLE_TIMEOUT, is_idle);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
-            if state.records.is_empty() || state.ends {
-                state.runs = false;
+            if state.records.is_empty() || state.is_stopping {
+                state.is_running = false;
                 self.changed.notify_all();
                 return;
             }
             drop(state);
-            let has_python = Python::try_attach(hand_over).is_some();
+            let has_python = Python::try_attach(drain).is_some();
             state = locked(&self.state);
             if !has_python {
                 state.records.clear();
@@ -110,13 +112,15 @@ impl Queue {
     }
 
     /// Stops the background thread and waits for it.
-    fn end(&self) {
+    fn stop(&self) {
         let mut state = locked(&self.state);
-        state.ends = true;
+        state.is_stopping = true;
         self.changed.notify_all();
-        let runs = |state: &mut State| state.runs;
-        let waited = self.changed.wait_timeout_while(state, ENDS_WITHIN, runs);
-        waited.unwrap_or_else(PoisonError::into_inner).0.ends = false;
+        let is_running = |state: &mut State| state.is_running;
+        let waited = self
+            .changed
+            .wait_timeout_while(state, STOP_TIMEOUT, is_running);
+        waited.unwrap_or_else(PoisonError::into_inner).0.is_stopping = false;
     }
 }
 
@@ -126,48 +130,48 @@ fn queue() -> Option<&'static Queue> {
 }
 
 /// Drains the queue into `logging` on the current thread.
-fn hand_over(py: Python<'_>) {
-    WAITS.store(false, Ordering::Release);
+fn drain(py: Python<'_>) {
+    HAS_RECORDS.store(false, Ordering::Release);
     let Some(queue) = queue() else { return };
     loop {
         let Some(record) = locked(&queue.state).records.pop_front() else {
             return;
         };
-        if let Err(error) = tell(py, record) {
+        if let Err(error) = emit(py, record) {
             error.write_unraisable(py, None);
         }
     }
 }
 
-fn tell(py: Python<'_>, record: Record) -> PyResult<()> {
-    static TELL: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+fn emit(py: Python<'_>, record: Record) -> PyResult<()> {
+    static EMIT: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let fields = PyDict::new(py);
     for (name, value) in record.fields {
         fields.set_item(name, value)?;
     }
-    let tell = TELL.import(py, "sluice._log", "emit")?;
-    tell.call1((record.level, record.text, fields)).map(drop)
+    let emit = EMIT.import(py, "sluice._log", "emit")?;
+    emit.call1((record.level, record.text, fields)).map(drop)
 }
 
 /// Drains the queue into `logging` if it may be non-empty.
 pub(crate) fn flush(py: Python<'_>) {
-    if WAITS.load(Ordering::Acquire) {
-        hand_over(py);
+    if HAS_RECORDS.load(Ordering::Acquire) {
+        drain(py);
     }
 }
 
 /// Drains the queue and stops the background thread.
-pub(crate) fn end(py: Python<'_>) {
+pub(crate) fn stop(py: Python<'_>) {
     flush(py);
     py.detach(|| {
         if let Some(queue) = queue() {
-            queue.end();
+            queue.stop();
         }
     });
 }
 
 /// Synchronizes the log level with `logging`. Almost free unless some level has changed.
-pub(crate) fn look(py: Python<'_>) -> PyResult<()> {
+pub(crate) fn sync_level(py: Python<'_>) -> PyResult<()> {
     static LOGGER: PyOnceLock<(Py<PyAny>, Option<Py<PyDict>>)> = PyOnceLock::new();
     let (logger, cache) = LOGGER.get_or_try_init(py, || -> PyResult<_> {
         let logger = py.import("sluice._log")?.getattr("LOGGER")?;
@@ -177,18 +181,18 @@ pub(crate) fn look(py: Python<'_>) -> PyResult<()> {
         Ok((logger.unbind(), cache.map(Bound::unbind)))
     })?;
     if let Some(cache) = cache
-        && cache.bind(py).contains(ASKED)?
+        && cache.bind(py).contains(SENTINEL_LEVEL)?
     {
         return Ok(());
     }
-    let wants = |level: u32| -> PyResult<bool> {
-        let wants = logger.call_method1(py, intern!(py, "isEnabledFor"), (level,))?;
-        wants.is_truthy(py)
+    let is_enabled = |level: u32| -> PyResult<bool> {
+        let is_enabled = logger.call_method1(py, intern!(py, "isEnabledFor"), (level,))?;
+        is_enabled.is_truthy(py)
     };
-    wants(ASKED)?;
+    is_enabled(SENTINEL_LEVEL)?;
     let mut level = u32::MAX;
     for lower in [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG] {
-        if wants(number(&lower))? {
+        if is_enabled(number(&lower))? {
             level = number(&lower);
         }
     }
@@ -215,15 +219,15 @@ fn number(level: &Level) -> u32 {
 struct ToPython;
 
 impl Subscriber for ToPython {
-    fn register_callsite(&self, what: &'static Metadata<'static>) -> Interest {
-        match !what.is_span() && what.target().starts_with("sluice") {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        match !metadata.is_span() && metadata.target().starts_with("sluice") {
             true => Interest::sometimes(),
             false => Interest::never(),
         }
     }
 
-    fn enabled(&self, what: &Metadata<'_>) -> bool {
-        number(what.level()) >= LEVEL.load(Ordering::Relaxed)
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        number(metadata.level()) >= LEVEL.load(Ordering::Relaxed)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

@@ -38,7 +38,7 @@ impl Options {
     }
 
     /// Like [`Self::builder`], but for the configured cluster or the default one.
-    pub(crate) fn of_cluster(&self, py: Python<'_>) -> PyResult<ClientBuilder> {
+    pub(crate) fn cluster_builder(&self, py: Python<'_>) -> PyResult<ClientBuilder> {
         let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
         let config = wait(py, Box::pin(client::configuration_of(file, context)))?;
         let config = config.map_err(|error| not_connected(py, &error))?;

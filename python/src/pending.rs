@@ -25,36 +25,38 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
-use crate::process::Own;
+use crate::process::ForkLocal;
 use crate::wait::wait;
 use crate::watch::Watch;
 use crate::{locked, push_pruning};
 
 /// Converts the output of a future to a Python object.
-pub(crate) type Answer = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+pub(crate) type PyResultFn = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 /// A type-erased SDK future, whose output builds the Python result.
-pub(crate) type Work = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub(crate) type Work = Pin<Box<dyn Future<Output = PyResultFn> + Send>>;
 
 /// An operation in progress, which a thread or an event loop can wait for.
 #[pyclass(frozen, generic, module = "sluice._sluice")]
-pub(crate) struct Pending(Arc<Mutex<Own<Stage>>>);
+pub(crate) struct Pending(Arc<Mutex<ForkLocal<PendingState>>>);
 
-enum Stage {
-    Waits(Work, Option<Waker>),
-    Done(Answer),
-    Over,
+enum PendingState {
+    Running(Work, Option<Waker>),
+    Done(PyResultFn),
+    Finished,
 }
 
 /// Creates a [`Pending`] that converts the output of `future` with `convert`.
 pub(crate) fn pending<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
-    answer: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
 ) -> Pending {
     let work: Work = Box::pin(async move {
-        let came_to = future.await;
-        Box::new(move |py: Python<'_>| answer(py, came_to)) as Answer
+        let output = future.await;
+        Box::new(move |py: Python<'_>| convert(py, output)) as PyResultFn
     });
-    Pending(Arc::new(Mutex::new(Own::new(Stage::Waits(work, None)))))
+    Pending(Arc::new(Mutex::new(ForkLocal::new(PendingState::Running(
+        work, None,
+    )))))
 }
 
 /// Returns a coroutine that awaits `pending`.
@@ -65,26 +67,26 @@ pub(crate) fn settled(py: Python<'_>, pending: Pending) -> PyResult<Bound<'_, Py
 }
 
 /// Polls the future with its stored waker. Returns whether it has finished.
-fn poll_stage(stage: &Mutex<Own<Stage>>) -> bool {
-    let mut own = locked(stage);
-    let Some(stage) = own.get_mut() else {
+fn poll_state(state: &Mutex<ForkLocal<PendingState>>) -> bool {
+    let mut local = locked(state);
+    let Some(state) = local.get_mut() else {
         return true;
     };
-    let Stage::Waits(work, waker) = stage else {
+    let PendingState::Running(work, waker) = state else {
         return true;
     };
     let waker = waker.clone().unwrap_or_else(|| Waker::noop().clone());
     match work.as_mut().poll(&mut Context::from_waker(&waker)) {
-        Poll::Ready(answer) => *stage = Stage::Done(answer),
+        Poll::Ready(convert) => *state = PendingState::Done(convert),
         Poll::Pending => return false,
     }
     true
 }
 
 impl Pending {
-    fn replace(&self, next: Stage) -> Option<Stage> {
-        let mut own = locked(&self.0);
-        own.get_mut().map(|stage| std::mem::replace(stage, next))
+    fn replace(&self, next: PendingState) -> Option<PendingState> {
+        let mut local = locked(&self.0);
+        local.get_mut().map(|state| std::mem::replace(state, next))
     }
 }
 
@@ -92,10 +94,10 @@ impl Pending {
 impl Pending {
     /// Blocks this thread until the result is ready.
     pub(crate) fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        match self.replace(Stage::Over) {
-            Some(Stage::Waits(work, _)) => wait(py, work)?(py),
-            Some(Stage::Done(answer)) => answer(py),
-            Some(Stage::Over) | None => Ok(py.None()),
+        match self.replace(PendingState::Finished) {
+            Some(PendingState::Running(work, _)) => wait(py, work)?(py),
+            Some(PendingState::Done(convert)) => convert(py),
+            Some(PendingState::Finished) | None => Ok(py.None()),
         }
     }
 
@@ -108,30 +110,30 @@ impl Pending {
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
         let loop_waker = loop_waker.get();
         let (id, waker) = loop_waker.waker();
-        if let Some(Stage::Waits(_, place)) = locked(&self.0).get_mut() {
-            *place = Some(waker);
+        if let Some(PendingState::Running(_, slot)) = locked(&self.0).get_mut() {
+            *slot = Some(waker);
         }
-        if poll_stage(&self.0) {
+        if poll_state(&self.0) {
             return Ok(None);
         }
         let future = event_loop.call_method0(intern!(event_loop.py(), "create_future"))?;
-        let waiting = Waiting::Future(future.clone().unbind(), Arc::downgrade(&self.0));
+        let waiting = WakeTarget::Future(future.clone().unbind(), Arc::downgrade(&self.0));
         locked(&loop_waker.waiting).insert(id, waiting);
         Ok(Some(future))
     }
 
     /// Takes the result.
     fn take(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        match self.replace(Stage::Over) {
-            Some(Stage::Done(answer)) => answer(py),
+        match self.replace(PendingState::Finished) {
+            Some(PendingState::Done(convert)) => convert(py),
             _ => Ok(py.None()),
         }
     }
 
     /// Cancels the operation, or releases its result if that was never taken.
     fn close(&self) {
-        let ended = self.replace(Stage::Over);
-        if let Some(Stage::Waits(_, Some(waker))) = &ended {
+        let ended = self.replace(PendingState::Finished);
+        if let Some(PendingState::Running(_, Some(waker))) = &ended {
             // Wake the loop so that it drops the future of the cancelled task.
             waker.wake_by_ref();
         }
@@ -161,9 +163,9 @@ impl Wake for PipeWaker {
 }
 
 /// The object to poll after a wakeup.
-enum Waiting {
+enum WakeTarget {
     /// An asyncio future to complete.
-    Future(Py<PyAny>, Weak<Mutex<Own<Stage>>>),
+    Future(Py<PyAny>, Weak<Mutex<ForkLocal<PendingState>>>),
     /// An `async with` block, whose task is cancelled when its slots are lost.
     Block(Weak<Watch>),
 }
@@ -173,9 +175,9 @@ enum Waiting {
 pub(crate) struct LoopWaker {
     pipe: Arc<SelfPipe>,
     reads: UnixStream,
-    waiting: Mutex<HashMap<u64, Waiting>>,
+    waiting: Mutex<HashMap<u64, WakeTarget>>,
     /// Results whose tasks have not resumed yet. They may contain slots, and the loop may be closed first.
-    ready: Mutex<Vec<Weak<Mutex<Own<Stage>>>>>,
+    ready: Mutex<Vec<Weak<Mutex<ForkLocal<PendingState>>>>>,
     last: AtomicU64,
 }
 
@@ -188,9 +190,9 @@ impl LoopWaker {
 
     /// Creates a waker that completes `future`. The caller must pass the returned ID to
     /// [`Self::forget`] afterwards.
-    pub(crate) fn wakes(&self, future: &Bound<'_, PyAny>) -> (u64, Waker) {
+    pub(crate) fn waker_for(&self, future: &Bound<'_, PyAny>) -> (u64, Waker) {
         let (id, waker) = self.waker();
-        let waiting = Waiting::Future(future.clone().unbind(), Weak::new());
+        let waiting = WakeTarget::Future(future.clone().unbind(), Weak::new());
         locked(&self.waiting).insert(id, waiting);
         (id, waker)
     }
@@ -204,16 +206,17 @@ impl LoopWaker {
     /// Starts watching a block for the loss of its slots.
     pub(crate) fn watch(&self, py: Python<'_>, watch: &Arc<Watch>) -> PyResult<()> {
         let (id, waker) = self.waker();
-        if !watch.begin(py, waker)? {
+        if !watch.start(py, waker)? {
             let mut waiting = locked(&self.waiting);
             // A block that exits normally causes no wakeup, so prune dead entries when the map is
             // full.
             if waiting.len() == waiting.capacity() {
-                waiting.retain(|_, it| !matches!(it, Waiting::Block(it) if it.strong_count() == 0));
+                waiting
+                    .retain(|_, it| !matches!(it, WakeTarget::Block(it) if it.strong_count() == 0));
                 let live = waiting.len();
                 waiting.reserve(live);
             }
-            waiting.insert(id, Waiting::Block(Arc::downgrade(watch)));
+            waiting.insert(id, WakeTarget::Block(Arc::downgrade(watch)));
         }
         Ok(())
     }
@@ -258,16 +261,18 @@ impl LoopWaker {
                 continue;
             };
             let is_ready = match &waiting {
-                Waiting::Future(_, stage) => stage.upgrade().is_none_or(|stage| poll_stage(&stage)),
-                Waiting::Block(watch) => match watch.upgrade() {
-                    Some(watch) => watch.look(py)?,
+                WakeTarget::Future(_, state) => {
+                    state.upgrade().is_none_or(|state| poll_state(&state))
+                }
+                WakeTarget::Block(watch) => match watch.upgrade() {
+                    Some(watch) => watch.poll_loss(py)?,
                     None => true,
                 },
             };
             match waiting {
-                Waiting::Future(future, stage) if is_ready => {
-                    let is_live = |stage: &Weak<_>| stage.strong_count() > 0;
-                    push_pruning(&mut locked(&self.ready), stage, is_live);
+                WakeTarget::Future(future, state) if is_ready => {
+                    let is_live = |state: &Weak<_>| state.strong_count() > 0;
+                    push_pruning(&mut locked(&self.ready), state, is_live);
                     settle(future.bind(py))?;
                 }
                 waiting if !is_ready => drop(locked(&self.waiting).insert(id, waiting)),
@@ -280,7 +285,7 @@ impl LoopWaker {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         if let Ok(waiting) = self.waiting.try_lock() {
             for waiting in waiting.values() {
-                if let Waiting::Future(future, _) = waiting {
+                if let WakeTarget::Future(future, _) = waiting {
                     visit.call(future)?;
                 }
             }
@@ -292,15 +297,15 @@ impl LoopWaker {
     /// referenced, but can never resume.
     fn __clear__(&self) {
         let waiting = std::mem::take(&mut *locked(&self.waiting));
-        let (mut stages, mut watches) = (std::mem::take(&mut *locked(&self.ready)), Vec::new());
+        let (mut states, mut watches) = (std::mem::take(&mut *locked(&self.ready)), Vec::new());
         for waiting in waiting.into_values() {
             match waiting {
-                Waiting::Future(_, stage) => stages.push(stage),
-                Waiting::Block(watch) => watches.push(watch),
+                WakeTarget::Future(_, state) => states.push(state),
+                WakeTarget::Block(watch) => watches.push(watch),
             }
         }
-        for stage in stages.iter().filter_map(Weak::upgrade) {
-            Pending(stage).replace(Stage::Over);
+        for state in states.iter().filter_map(Weak::upgrade) {
+            Pending(state).replace(PendingState::Finished);
         }
         for watch in watches.iter().filter_map(Weak::upgrade) {
             watch.loop_closed();

@@ -15,43 +15,43 @@ pub(crate) fn generation() -> u32 {
 }
 
 /// Starts a new generation. Called in the child right after a fork.
-pub(crate) fn note_fork() {
+pub(crate) fn on_fork() {
     FORKS.fetch_add(1, Ordering::Relaxed);
 }
 
 /// A value that is accessible only in the process that created it.
-pub(crate) struct Own<T> {
+pub(crate) struct ForkLocal<T> {
     value: Option<T>,
-    born: u32,
+    generation: u32,
 }
 
-impl<T> Own<T> {
+impl<T> ForkLocal<T> {
     pub(crate) fn new(value: T) -> Self {
         Self {
             value: Some(value),
-            born: generation(),
+            generation: generation(),
         }
     }
 
     /// Returns whether the value was inherited from an ancestor process.
-    pub(crate) fn is_copy(&self) -> bool {
-        self.born != generation()
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.generation != generation()
     }
 
     /// Returns the value, or `None` in a forked child.
     pub(crate) fn get(&self) -> Option<&T> {
-        self.value.as_ref().filter(|_| !self.is_copy())
+        self.value.as_ref().filter(|_| !self.is_inherited())
     }
 
     /// Like [`ForkLocal::get`], but mutable.
     pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
-        let is_copy = self.is_copy();
-        self.value.as_mut().filter(|_| !is_copy)
+        let is_inherited = self.is_inherited();
+        self.value.as_mut().filter(|_| !is_inherited)
     }
 
     /// Takes the value. An inherited value is leaked instead.
     pub(crate) fn take(mut self) -> Option<T> {
-        if self.is_copy() {
+        if self.is_inherited() {
             None
         } else {
             self.value.take()
@@ -59,9 +59,9 @@ impl<T> Own<T> {
     }
 }
 
-impl<T> Drop for Own<T> {
+impl<T> Drop for ForkLocal<T> {
     fn drop(&mut self) {
-        if self.is_copy() {
+        if self.is_inherited() {
             std::mem::forget(self.value.take());
         }
     }

@@ -31,10 +31,12 @@ pub(crate) fn done(py: Python<'_>) -> PyResult<Py<Done>> {
 
 /// Returns an awaitable that resolves to `value`. It is a coroutine, because returning from one is
 /// much faster than raising `StopIteration` from an iterator.
-pub(crate) fn given<'py, T>(py: Python<'py>, value: T) -> PyResult<Bound<'py, PyAny>>
+pub(crate) fn resolved<'py, T>(py: Python<'py>, value: T) -> PyResult<Bound<'py, PyAny>>
 where
     (T,): pyo3::call::PyCallArgs<'py>,
 {
-    static GIVEN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    GIVEN.import(py, "sluice._aio", "resolved")?.call1((value,))
+    static RESOLVED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    RESOLVED
+        .import(py, "sluice._aio", "resolved")?
+        .call1((value,))
 }

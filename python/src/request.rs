@@ -8,16 +8,16 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{self, Explanation, Token};
 
-use crate::acquired::{by_this_thread, note as note_acquired};
-use crate::asked::{Acquired, Acquiring, Asked, Named};
+use crate::acquired::{by_this_thread, record as note_acquired};
+use crate::asked::{AcquireResult, Acquiring, ErrorContext, RequestArgs};
 use crate::client::Client;
 use crate::current::current;
-use crate::entered::around;
+use crate::entered::enclosing_tokens;
 use crate::errors::not_granted;
 use crate::exit::{Entering, ExitDescriptor};
 use crate::logs;
 use crate::pending::{Pending, pending, settled};
-use crate::ready::given;
+use crate::ready::resolved;
 use crate::site::Site;
 use crate::slots::Slots;
 use crate::wait::{poll_once, wait};
@@ -28,7 +28,7 @@ pub(crate) struct Request {
     /// The explicit client. If `None`, the default client is resolved each time the request is
     /// entered.
     client: Option<Py<Client>>,
-    args: Asked,
+    args: RequestArgs,
     /// The original keyword arguments, for pickling.
     kwargs: Option<Py<PyDict>>,
 }
@@ -55,35 +55,41 @@ impl Request {
     ) -> PyResult<Self> {
         Ok(Self {
             client,
-            args: Asked::read(py, names, occupy, options)?,
+            args: RequestArgs::read(py, names, occupy, options)?,
             kwargs: options.map(|it| it.clone().unbind()),
         })
     }
 
     /// Starts the acquisition. If it can time out, also returns the handle that receives the
     /// reason.
-    fn begin(&self, py: Python<'_>) -> PyResult<(Acquiring, Option<Explanation>)> {
+    fn start(&self, py: Python<'_>) -> PyResult<(Acquiring, Option<Explanation>)> {
         let client = self.client(py)?;
         let client = client.get();
-        let gives_up = self.args.gives_up() || client.has_timeout();
-        let why = gives_up.then(Explanation::default);
-        let begin = |client: &client::Client| self.args.begin(client, why.as_ref());
-        match client.with(py, begin)? {
-            Ok(acquiring) => Ok((acquiring, why)),
-            Err(error) => Err(not_granted(py, error.into(), self.args.named(), None)),
+        let can_time_out = self.args.can_time_out() || client.has_timeout();
+        let explanation = can_time_out.then(Explanation::default);
+        let start = |client: &client::Client| self.args.start(client, explanation.as_ref());
+        match client.with(py, start)? {
+            Ok(acquiring) => Ok((acquiring, explanation)),
+            Err(error) => Err(not_granted(
+                py,
+                error.into(),
+                self.args.error_context(),
+                None,
+            )),
         }
     }
 
     /// Finds the limits and locks that this request is waiting for and the caller already holds, in
     /// enclosing `with` statements or in the `loose` slots outside any block.
-    fn of_caller(&self, py: Python<'_>, loose: Vec<Token>) -> Vec<Overlap> {
+    fn held_by_caller(&self, py: Python<'_>, loose: Vec<Token>) -> Vec<Overlap> {
         let mut found: Vec<Overlap> = Vec::new();
         if !self.args.waits() {
             return found;
         }
-        let around = around(py).into_iter().map(|token| (token, true));
-        for (token, is_enclosing) in around.chain(loose.into_iter().map(|token| (token, false))) {
-            let Some(requested) = self.args.asks_for(&token) else {
+        let enclosing = enclosing_tokens(py).into_iter().map(|token| (token, true));
+        for (token, is_enclosing) in enclosing.chain(loose.into_iter().map(|token| (token, false)))
+        {
+            let Some(requested) = self.args.slots_needed(&token) else {
                 continue;
             };
             let (is_lock, key, held) = (token.lock, token.key, token.slots.max(1));
@@ -105,31 +111,36 @@ impl Request {
     /// Acquires, blocking the thread.
     fn wait(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let (py, this) = (slf.py(), slf.get());
-        let (mut acquiring, why) = this.begin(py)?;
+        let (mut acquiring, explanation) = this.start(py)?;
         let acquired = match poll_once(Pin::new(&mut acquiring)) {
             Poll::Ready(acquired) => acquired,
             Poll::Pending => {
-                let own = this.of_caller(py, by_this_thread(py)?);
-                if !own.is_empty() {
-                    let nested = py.import("sluice._deadlock")?;
-                    nested.call_method1("warn_if_deadlock", (slf, own))?;
+                let overlaps = this.held_by_caller(py, by_this_thread(py)?);
+                if !overlaps.is_empty() {
+                    let deadlock = py.import("sluice._deadlock")?;
+                    deadlock.call_method1("warn_if_deadlock", (slf, overlaps))?;
                 }
                 wait(py, acquiring)?
             }
         };
-        held(py, acquired, || this.args.named(), why.as_ref())
+        held(
+            py,
+            acquired,
+            || this.args.error_context(),
+            explanation.as_ref(),
+        )
     }
 
     /// Returns a [`Pending`] for the acquired slots. `hand_over` is called just before they are returned.
     fn pending(
         &self,
         acquiring: Acquiring,
-        why: Option<Explanation>,
+        explanation: Option<Explanation>,
         hand_over: impl FnOnce(&Bound<'_, Slots>) -> PyResult<()> + Send + 'static,
     ) -> Pending {
-        let named = self.args.named();
+        let context = self.args.error_context();
         pending(acquiring, move |py, acquired| {
-            let Some(slots) = held(py, acquired, || named, why.as_ref())? else {
+            let Some(slots) = held(py, acquired, || context, explanation.as_ref())? else {
                 return Ok(py.None());
             };
             hand_over(slots.bind(py))?;
@@ -152,22 +163,29 @@ impl Request {
         entering: Entering,
     ) -> PyResult<Bound<'py, PyAny>> {
         let (py, this) = (slf.py(), slf.get());
-        let (mut acquiring, why) = this.begin(py)?;
+        let (mut acquiring, explanation) = this.start(py)?;
         let Poll::Ready(acquired) = poll_once(Pin::new(&mut acquiring)) else {
-            let own = this.of_caller(py, Vec::new());
-            let pending = this.pending(acquiring, why, move |slots| entering.register(slots));
-            return match own.is_empty() {
+            let overlaps = this.held_by_caller(py, Vec::new());
+            let pending = this.pending(acquiring, explanation, move |slots| {
+                entering.register(slots)
+            });
+            return match overlaps.is_empty() {
                 true => settled(py, pending),
                 false => py
                     .import("sluice._deadlock")?
-                    .call_method1("awarn_and_wait", (slf, own, pending)),
+                    .call_method1("awarn_and_wait", (slf, overlaps, pending)),
             };
         };
-        let slots = held(py, acquired, || this.args.named(), why.as_ref())?;
+        let slots = held(
+            py,
+            acquired,
+            || this.args.error_context(),
+            explanation.as_ref(),
+        )?;
         if let Some(slots) = &slots {
             entering.register(slots.bind(py))?;
         }
-        given(py, slots)
+        resolved(py, slots)
     }
 }
 
@@ -175,15 +193,15 @@ impl Request {
 /// slots are not held.
 fn held(
     py: Python<'_>,
-    acquired: Acquired,
-    named: impl FnOnce() -> Named,
-    why: Option<&Explanation>,
+    acquired: AcquireResult,
+    context: impl FnOnce() -> ErrorContext,
+    explanation: Option<&Explanation>,
 ) -> PyResult<Option<Py<Slots>>> {
     logs::flush(py);
     match acquired {
         Ok(None) => Ok(None),
         Ok(Some(slots)) => Py::new(py, Slots::new(slots)).map(Some),
-        Err(error) => Err(not_granted(py, error, named(), why)),
+        Err(error) => Err(not_granted(py, error, context(), explanation)),
     }
 }
 
@@ -227,13 +245,13 @@ impl Request {
 
     /// Like `acquire()`, for asyncio.
     fn aacquire<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (acquiring, why) = self.begin(py)?;
+        let (acquiring, explanation) = self.start(py)?;
         let site = Site::of_application(py);
         let hand_over = move |slots: &Bound<'_, Slots>| {
             slots.get().held().set_site(site);
             Ok(())
         };
-        settled(py, self.pending(acquiring, why, hand_over))
+        settled(py, self.pending(acquiring, explanation, hand_over))
     }
 
     /// Decorates a function so that each call holds the slots while it runs.

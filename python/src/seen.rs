@@ -8,7 +8,7 @@ use sluice::client::store::LimitStatus;
 use crate::errors::exception;
 
 /// Returns the `Limit` for a status, or Python's `None` if the limit does not exist.
-pub(crate) fn seen(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
+pub(crate) fn to_py_limit(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
     let key = status.key().to_owned();
     let Some(found) = status.found else {
         if status.missing {
@@ -30,7 +30,7 @@ pub(crate) fn seen(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
     });
     let holders = PyTuple::new(py, holders.collect::<Vec<_>>())?;
     let limit = py.import("sluice._limits")?.getattr("Limit")?;
-    let seen = limit.call1((
+    let object = limit.call1((
         key,
         found.slots,
         found.held,
@@ -40,5 +40,5 @@ pub(crate) fn seen(py: Python<'_>, status: LimitStatus) -> PyResult<Py<PyAny>> {
         found.idle,
         found.decay.map(|decay| (decay.slots, decay.per_seconds)),
     ))?;
-    Ok(seen.unbind())
+    Ok(object.unbind())
 }

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
-use sluice::client::{self, Belief, Loss, Token};
+use sluice::client::{self, LeaseState, Loss, Token};
 
 use crate::errors::{exception, invalid, lost, not_released};
 use crate::held::{Held, describe};
 use crate::pending::{Pending, pending, settled};
-use crate::ready::{Done, done, given};
+use crate::ready::{Done, done, resolved};
 use crate::site::{Site, in_destructor};
-use crate::watch::{Watch, note};
+use crate::watch::{Watch, register};
 use crate::{locked, logs};
 
 /// Held slots and locks. Garbage collection releases them with a `RuntimeWarning`.
@@ -92,14 +92,14 @@ impl Slots {
     }
 
     /// Returns the error for slots that this object no longer holds.
-    fn absent(&self, py: Python<'_>) -> PyErr {
-        let why = match self.held.is_released() {
+    fn not_held(&self, py: Python<'_>) -> PyErr {
+        let message = match self.held.is_released() {
             false => {
                 "these slots are held by the parent process; acquire them again in the forked child"
             }
             true => "these slots have been released",
         };
-        exception(py, "SlotsLost", why)
+        exception(py, "SlotsLost", message)
     }
 
     /// Starts a release that completes when the server acknowledges it.
@@ -121,7 +121,7 @@ impl Slots {
     /// Returns a [`Pending`] that completes when the slots are lost.
     fn loss(&self, py: Python<'_>) -> PyResult<Pending> {
         let losing = self.read(client::Slots::lost);
-        let losing = losing.ok_or_else(|| self.absent(py))?;
+        let losing = losing.ok_or_else(|| self.not_held(py))?;
         Ok(pending(losing, |py, loss| {
             Ok(lost(py, &loss).into_value(py).into_any())
         }))
@@ -136,7 +136,7 @@ impl Slots {
         match self.read(client::Slots::check) {
             Some(Ok(())) => Ok(()),
             Some(Err(loss)) => Err(lost(py, &loss)),
-            None => Err(self.absent(py)),
+            None => Err(self.not_held(py)),
         }
     }
 
@@ -144,9 +144,9 @@ impl Slots {
     #[getter]
     fn state(&self) -> &'static str {
         match self.read(client::Slots::state) {
-            Some(Belief::Held) => "held",
-            Some(Belief::Suspect) => "suspect",
-            Some(Belief::Lost) => "lost",
+            Some(LeaseState::Held) => "held",
+            Some(LeaseState::Suspect) => "suspect",
+            Some(LeaseState::Lost) => "lost",
             None => "released",
         }
     }
@@ -207,14 +207,14 @@ impl Slots {
     /// `own_claim=True` or an `id`.
     fn detach(&self, py: Python<'_>) -> PyResult<String> {
         let Some(slots) = self.held.take() else {
-            return Err(self.absent(py));
+            return Err(self.not_held(py));
         };
         match slots.detach() {
             Ok(claim) => serde_json::to_string(&claim).map_err(invalid),
             Err(slots) => {
                 self.held.restore(slots);
-                let why = "cannot detach: other acquisitions in this process may use the same claim; acquire with own_claim=True or with an id";
-                Err(invalid(why))
+                let message = "cannot detach: other acquisitions in this process may use the same claim; acquire with own_claim=True or with an id";
+                Err(invalid(message))
             }
         }
     }
@@ -247,9 +247,9 @@ impl Slots {
 
     fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         slf.get().check(slf.py())?;
-        let watch = note(slf.py(), &slf.get().held)?;
+        let watch = register(slf.py(), &slf.get().held)?;
         *locked(&slf.get().watch) = watch;
-        given(slf.py(), slf)
+        resolved(slf.py(), slf)
     }
 
     #[pyo3(signature = (kind, error, traceback))]

@@ -12,9 +12,9 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
     let text: String = limits.call_method1("spec", (value,))?.extract()?;
     let failed = |cause: String| invalid(format!("invalid limit {value}: {cause}"));
     let parsed = || -> serde_json::Result<_> {
-        let given: Value = serde_json::from_str(&text)?;
-        let template: LimitTemplate = serde_json::from_value(given.clone())?;
-        let unknown = unknown_field(&given, &serde_json::to_value(&template)?, "");
+        let input: Value = serde_json::from_str(&text)?;
+        let template: LimitTemplate = serde_json::from_value(input.clone())?;
+        let unknown = unknown_field(&input, &serde_json::to_value(&template)?, "");
         Ok((template, unknown))
     };
     match parsed().map_err(|error| failed(error.to_string()))? {
@@ -29,11 +29,11 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
 }
 
 /// Returns the JSON pointer of the first field at or below `pointer` that parsing has ignored.
-fn unknown_field(given: &Value, parsed: &Value, pointer: &str) -> Option<String> {
-    if parsed.pointer(pointer).is_none() && is_ignored(given, pointer) {
+fn unknown_field(input: &Value, parsed: &Value, pointer: &str) -> Option<String> {
+    if parsed.pointer(pointer).is_none() && is_ignored(input, pointer) {
         return Some(pointer.to_owned());
     }
-    let children: Vec<String> = match given.pointer(pointer)? {
+    let children: Vec<String> = match input.pointer(pointer)? {
         Value::Object(fields) => {
             let escaped = |name: &String| name.replace('~', "~0").replace('/', "~1");
             fields.keys().map(escaped).collect()
@@ -42,12 +42,12 @@ fn unknown_field(given: &Value, parsed: &Value, pointer: &str) -> Option<String>
         _ => return None,
     };
     let mut children = children.iter();
-    children.find_map(|child| unknown_field(given, parsed, &format!("{pointer}/{child}")))
+    children.find_map(|child| unknown_field(input, parsed, &format!("{pointer}/{child}")))
 }
 
 /// Distinguishes an unknown field from a known one that is omitted when empty: no known field accepts a fraction.
-fn is_ignored(given: &Value, pointer: &str) -> bool {
-    let mut probe = given.clone();
+fn is_ignored(input: &Value, pointer: &str) -> bool {
+    let mut probe = input.clone();
     if let Some(field) = probe.pointer_mut(pointer) {
         *field = Value::from(0.5);
     }

@@ -40,7 +40,7 @@ pub(crate) fn limit(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Dur
 /// Parses `max_hold`.
 pub(crate) fn max_hold(value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
     let time = limit("max_hold", value)?;
-    time.map(|time| whole(value.py(), "max_hold", time))
+    time.map(|time| round_up(value.py(), "max_hold", time))
         .transpose()
 }
 
@@ -51,14 +51,14 @@ pub(crate) fn lease(value: &Bound<'_, PyAny>) -> PyResult<Duration> {
             "invalid lease {value}: a lease must expire, and is renewed automatically; use a value such as 60"
         ))
     })?;
-    whole(value.py(), "lease", time)
+    round_up(value.py(), "lease", time)
 }
 
 /// Rounds the time up with a warning, because claims store whole seconds.
-fn whole(py: Python<'_>, name: &str, time: Duration) -> PyResult<Duration> {
+fn round_up(py: Python<'_>, name: &str, time: Duration) -> PyResult<Duration> {
     if time.subsec_nanos() > 0 {
-        let (given, used) = (time.as_secs_f64(), time.as_secs() + 1);
-        let message = format!("{name}={given} is rounded up to {used} s; pass whole seconds");
+        let (requested, used) = (time.as_secs_f64(), time.as_secs() + 1);
+        let message = format!("{name}={requested} is rounded up to {used} s; pass whole seconds");
         warn(py, &message)?;
         return Ok(Duration::from_secs(used));
     }

@@ -23,10 +23,10 @@ use crate::green;
 /// How often a waiting thread checks for interruption. A signal wakes the main thread immediately,
 /// unless it arrives just before the wait. Asynchronous exceptions from other threads, such as
 /// Prefect's timeouts, are noticed within this interval.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether the process is exiting.
-static ENDS: AtomicBool = AtomicBool::new(false);
+static IS_EXITING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// Whether this thread closes the clients at exit. In a `multiprocessing` child it need not be the main thread.
@@ -35,17 +35,17 @@ thread_local! {
 
 /// Marks the process as exiting. Only daemon threads remain, and they must not reacquire the GIL: a
 /// finalizing interpreter would kill the thread inside Rust code, which crashes the process.
-pub(crate) fn note_end() {
+pub(crate) fn on_exit() {
     CLOSES.set(true);
-    ENDS.store(true, Ordering::SeqCst);
+    IS_EXITING.store(true, Ordering::SeqCst);
 }
 
 /// Returns whether the process is exiting.
-pub(crate) fn has_ended() -> bool {
-    ENDS.load(Ordering::SeqCst)
+pub(crate) fn is_exiting() -> bool {
+    IS_EXITING.load(Ordering::SeqCst)
 }
 
-fn stand_still() -> ! {
+fn park_forever() -> ! {
     loop {
         std::thread::park();
     }
@@ -65,26 +65,26 @@ where
         return Ok(done);
     }
     // Greenlets no longer run during process exit.
-    if !has_ended()
-        && let Some(hall) = green::hall(py)?
+    if !is_exiting()
+        && let Some(gevent_waker) = green::gevent_waker(py)?
     {
-        return green::wait(&hall, future);
+        return green::wait(&gevent_waker, future);
     }
-    let line = is_main_thread(py)?.then(Line::new).transpose()?;
-    let waker = match &line {
-        Some((_, line)) => Waker::from(Arc::clone(line)),
+    let socket = is_main_thread(py)?.then(SocketWaker::new).transpose()?;
+    let waker = match &socket {
+        Some((_, socket)) => Waker::from(Arc::clone(socket)),
         None => Waker::from(Arc::new(Unpark(std::thread::current()))),
     };
     loop {
         let polled = py.detach(|| {
             let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
-            match &line {
+            match &socket {
                 _ if polled.is_ready() => {}
-                Some((reads, _)) => Line::wait(reads),
-                None => std::thread::park_timeout(LOOK_EVERY),
+                Some((reads, _)) => SocketWaker::wait(reads),
+                None => std::thread::park_timeout(POLL_INTERVAL),
             }
-            if line.is_none() && has_ended() && !CLOSES.get() {
-                stand_still();
+            if socket.is_none() && is_exiting() && !CLOSES.get() {
+                park_forever();
             }
             polled
         });
@@ -93,8 +93,9 @@ where
         }
         py.check_signals()?;
         // Python delivers asynchronous exceptions only while a Python function is running.
-        static LOOK: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        LOOK.import(py, "sluice._aio", "raise_async_exceptions")?
+        static RAISE_PENDING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        RAISE_PENDING
+            .import(py, "sluice._aio", "raise_async_exceptions")?
             .call0()?;
     }
 }
@@ -129,9 +130,9 @@ impl Wake for Unpark {
 }
 
 /// Wakes a thread that is polling the other end of the socket.
-struct Line(UnixStream);
+struct SocketWaker(UnixStream);
 
-impl Line {
+impl SocketWaker {
     fn new() -> std::io::Result<(UnixStream, Arc<Self>)> {
         let (reads, writes) = UnixStream::pair()?;
         reads.set_nonblocking(true)?;
@@ -141,13 +142,13 @@ impl Line {
 
     /// Waits for a wakeup or a signal.
     fn wait(mut reads: &UnixStream) {
-        let time = Timespec::try_from(LOOK_EVERY).ok();
+        let time = Timespec::try_from(POLL_INTERVAL).ok();
         let _ = poll(&mut [PollFd::new(reads, PollFlags::IN)], time.as_ref());
         let _ = reads.read(&mut [0; 16]);
     }
 }
 
-impl Wake for Line {
+impl Wake for SocketWaker {
     fn wake(self: Arc<Self>) {
         // If the socket is full, a wakeup is already pending.
         let _ = (&self.0).write(&[1]);

@@ -22,11 +22,11 @@ use sluice::client::{self, Loss};
 
 use crate::held::Held;
 use crate::pending::LoopWaker;
-use crate::process::Own;
+use crate::process::ForkLocal;
 use crate::site::in_destructor;
 use crate::{locked, push_pruning};
 
-type Losing = Pin<Box<dyn Future<Output = Loss> + Send>>;
+type LossFuture = Pin<Box<dyn Future<Output = Loss> + Send>>;
 
 /// Watches one block for the loss of its slots.
 pub(crate) struct Watch {
@@ -34,41 +34,41 @@ pub(crate) struct Watch {
     /// The task's number of pending cancellation requests when the block was entered.
     cancelling: u32,
     held: Weak<Held>,
-    stage: Mutex<Stage>,
+    state: Mutex<WatchState>,
 }
 
-enum Stage {
-    Noted,
-    Watches(Own<Losing>, Waker),
+enum WatchState {
+    Queued,
+    Watching(ForkLocal<LossFuture>, Waker),
     /// The slots were lost, and the task was cancelled.
     Lost,
-    Over,
+    Finished,
 }
 
 /// Blocks that were entered since their event loop last ran.
-struct Fresh {
+struct NewBlocks {
     event_loop: Py<PyAny>,
-    noted: Mutex<Vec<Weak<Watch>>>,
+    queued: Mutex<Vec<Weak<Watch>>>,
 }
 
 thread_local! {
     /// The new blocks of this thread's event loop, until its next iteration. The loop owns the
     /// list, so they are dropped together.
-    static FRESH: RefCell<Weak<Fresh>> = const { RefCell::new(Weak::new()) };
+    static NEW_BLOCKS: RefCell<Weak<NewBlocks>> = const { RefCell::new(Weak::new()) };
 }
 
 /// A callback that runs once in the loop's next iteration.
 #[pyclass(frozen, module = "sluice._sluice")]
-struct Round(Mutex<Option<Arc<Fresh>>>);
+struct Round(Mutex<Option<Arc<NewBlocks>>>);
 
 impl Drop for Round {
     fn drop(&mut self) {
         // The list remains only if the loop was closed before the callback ran.
-        let Some(fresh) = locked(&self.0).take() else {
+        let Some(new_blocks) = locked(&self.0).take() else {
             return;
         };
-        let noted = std::mem::take(&mut *locked(&fresh.noted));
-        for watch in noted.iter().filter_map(Weak::upgrade) {
+        let queued = std::mem::take(&mut *locked(&new_blocks.queued));
+        for watch in queued.iter().filter_map(Weak::upgrade) {
             watch.loop_closed();
         }
     }
@@ -77,12 +77,12 @@ impl Drop for Round {
 #[pymethods]
 impl Round {
     fn __call__(&self, py: Python<'_>) -> PyResult<()> {
-        let Some(fresh) = locked(&self.0).take() else {
+        let Some(new_blocks) = locked(&self.0).take() else {
             return Ok(());
         };
-        let noted = std::mem::take(&mut *locked(&fresh.noted));
-        drop(fresh);
-        let mut alive = noted.iter().filter_map(Weak::upgrade).peekable();
+        let queued = std::mem::take(&mut *locked(&new_blocks.queued));
+        drop(new_blocks);
+        let mut alive = queued.iter().filter_map(Weak::upgrade).peekable();
         if alive.peek().is_none() {
             return Ok(());
         }
@@ -122,13 +122,13 @@ pub(crate) fn current_task(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>>
 }
 
 /// Returns the running task, and the list of blocks for the next iteration of its event loop.
-fn fresh(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<Fresh>)>> {
+fn new_blocks(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<NewBlocks>)>> {
     // In Python 3.11, getting the running loop costs a system call, so do it only once per
     // iteration. The list may belong to a stopped loop, which has no running task.
-    if let Some(fresh) = FRESH.with_borrow(Weak::upgrade)
-        && let Some(task) = task_of(fresh.event_loop.bind(py))?
+    if let Some(new_blocks) = NEW_BLOCKS.with_borrow(Weak::upgrade)
+        && let Some(task) = task_of(new_blocks.event_loop.bind(py))?
     {
-        return Ok(Some((task, fresh)));
+        return Ok(Some((task, new_blocks)));
     }
     let Some(event_loop) = running_loop(py)? else {
         return Ok(None);
@@ -136,29 +136,33 @@ fn fresh(py: Python<'_>) -> PyResult<Option<(Bound<'_, PyAny>, Arc<Fresh>)>> {
     let Some(task) = task_of(&event_loop)? else {
         return Ok(None);
     };
-    let fresh = Arc::new(Fresh {
+    let new_blocks = Arc::new(NewBlocks {
         event_loop: event_loop.clone().unbind(),
-        noted: Mutex::default(),
+        queued: Mutex::default(),
     });
-    let round = Round(Mutex::new(Some(Arc::clone(&fresh))));
+    let round = Round(Mutex::new(Some(Arc::clone(&new_blocks))));
     event_loop.call_method1(intern!(py, "call_soon"), (Bound::new(py, round)?,))?;
-    FRESH.set(Arc::downgrade(&fresh));
-    Ok(Some((task, fresh)))
+    NEW_BLOCKS.set(Arc::downgrade(&new_blocks));
+    Ok(Some((task, new_blocks)))
 }
 
 /// Queues a newly entered block to be watched. Returns `None` outside an asyncio task.
-pub(crate) fn note(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<Watch>>> {
-    let Some((task, fresh)) = fresh(py)? else {
+pub(crate) fn register(py: Python<'_>, held: &Arc<Held>) -> PyResult<Option<Arc<Watch>>> {
+    let Some((task, new_blocks)) = new_blocks(py)? else {
         return Ok(None);
     };
     let watch = Arc::new(Watch {
         cancelling: task.call_method0(intern!(py, "cancelling"))?.extract()?,
         task: PyWeakrefReference::new(&task)?.unbind(),
         held: Arc::downgrade(held),
-        stage: Mutex::new(Stage::Noted),
+        state: Mutex::new(WatchState::Queued),
     });
     let is_live = |watch: &Weak<Watch>| watch.strong_count() > 0;
-    push_pruning(&mut locked(&fresh.noted), Arc::downgrade(&watch), is_live);
+    push_pruning(
+        &mut locked(&new_blocks.queued),
+        Arc::downgrade(&watch),
+        is_live,
+    );
     Ok(Some(watch))
 }
 
@@ -182,33 +186,33 @@ impl Watch {
     }
 
     /// Starts watching the slots. Returns `true` if there is nothing left to watch.
-    pub(crate) fn begin(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
+    pub(crate) fn start(&self, py: Python<'_>, waker: Waker) -> PyResult<bool> {
         let held = self.held.upgrade();
-        let Some(losing) = held.and_then(|held| held.read(client::Slots::lost)) else {
+        let Some(loss_future) = held.and_then(|held| held.read(client::Slots::lost)) else {
             return Ok(true);
         };
-        *locked(&self.stage) = Stage::Watches(Own::new(Box::pin(losing)), waker);
-        self.look(py)
+        *locked(&self.state) = WatchState::Watching(ForkLocal::new(Box::pin(loss_future)), waker);
+        self.poll_loss(py)
     }
 
     /// Cancels the task if the slots are lost. Returns `true` if there is nothing left to watch.
-    pub(crate) fn look(&self, py: Python<'_>) -> PyResult<bool> {
-        let mut stage = locked(&self.stage);
-        let Stage::Watches(losing, waker) = &mut *stage else {
+    pub(crate) fn poll_loss(&self, py: Python<'_>) -> PyResult<bool> {
+        let mut state = locked(&self.state);
+        let WatchState::Watching(loss_future, waker) = &mut *state else {
             return Ok(true);
         };
-        let Some(losing) = losing.get_mut() else {
+        let Some(loss_future) = loss_future.get_mut() else {
             return Ok(true);
         };
         let mut context = Context::from_waker(waker);
-        let Poll::Ready(loss) = losing.as_mut().poll(&mut context) else {
+        let Poll::Ready(loss) = loss_future.as_mut().poll(&mut context) else {
             return Ok(false);
         };
-        *stage = Stage::Lost;
-        drop(stage);
-        let why = format!("the slots of this block were lost: {loss}");
+        *state = WatchState::Lost;
+        drop(state);
+        let message = format!("the slots of this block were lost: {loss}");
         if let Some(task) = self.task.bind(py).upgrade() {
-            task.call_method1(intern!(py, "cancel"), (why,))?;
+            task.call_method1(intern!(py, "cancel"), (message,))?;
         }
         Ok(true)
     }
@@ -216,8 +220,8 @@ impl Watch {
     /// Ends the block with this exception. Returns whether it was caused solely by this watch's
     /// cancellation.
     pub(crate) fn end(&self, py: Python<'_>, error: Option<&Bound<'_, PyAny>>) -> PyResult<bool> {
-        let stage = std::mem::replace(&mut *locked(&self.stage), Stage::Over);
-        if !matches!(stage, Stage::Lost) {
+        let state = std::mem::replace(&mut *locked(&self.state), WatchState::Finished);
+        if !matches!(state, WatchState::Lost) {
             return Ok(false);
         }
         let Some(task) = self.task.bind(py).upgrade() else {

@@ -17,19 +17,19 @@ use std::process::{Child, Command, Stdio};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::error::{CliError, ended};
+use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::output::{self, Format, Output};
-use crate::cli::run::How;
+use crate::cli::run::RunOptions;
 use crate::cli::run::ask::{self, RequestArgs};
-use crate::cli::run::guardian::itself;
+use crate::cli::run::guardian::current_exe_command;
 use crate::cli::run::processes::Process;
 use crate::cli::run::signals::Signals;
 use crate::cli::run::wait::interrupted;
 use crate::cli::run::warnings;
 use crate::cli::run::words::messages;
 pub(super) use keeper::{NAME, run as keep};
-use line::Line;
+use line::KeeperMessage;
 use parent::Parent;
 
 /// Arguments of `sluice acquire`.
@@ -74,7 +74,7 @@ them. To release the claim from a child script, pass the name to it as an argume
 {}", exit::HELP_WITHOUT_COMMAND))]
 pub(super) struct Arguments {
     #[command(flatten)]
-    asked: RequestArgs,
+    request: RequestArgs,
     /// Process that holds the slots; in a shell, use $$. The slots are released once it and its
     /// programs have exited.
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
@@ -89,7 +89,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
-    how: How,
+    options: RunOptions,
 }
 
 /// The action to take on a process that has lost its slots.
@@ -120,69 +120,69 @@ pub(super) struct Acquired {
 
 pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let export = arguments.export;
-    let done = acquire(arguments).await;
-    if let Some(error) = done.as_ref().err().filter(|_| export) {
-        output::print(&failing(error.code()))?;
+    let result = acquire(arguments).await;
+    if let Some(error) = result.as_ref().err().filter(|_| export) {
+        output::print(&failing_command(error.code()))?;
     }
-    done
+    result
 }
 
 /// Returns a shell command that fails with `code`, so that a script under `set -e` stops when it
 /// evaluates the output.
-fn failing(code: u8) -> String {
+fn failing_command(code: u8) -> String {
     format!("(exit {code})\n")
 }
 
 /// Handles an argument parsing error. With `--export` the output is evaluated by a shell, so this
 /// prints a command that fails.
-pub(super) fn cannot_begin() {
+pub(super) fn on_usage_error() {
     if std::env::args_os().any(|it| it == "--export") {
         // If stdout is closed, no shell is reading it.
-        let _ = output::print(&failing(exit::USAGE));
+        let _ = output::print(&failing_command(exit::USAGE));
     }
 }
 
 async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
-    warn_of(&arguments);
-    arguments.asked.ask("")?;
-    let why = match Parent::of(arguments.parent) {
+    warn_if_unsignallable(&arguments);
+    arguments.request.validate("")?;
+    let message = match Parent::of(arguments.parent) {
         None => Some("no such process"),
-        Some(parent) if parent.is_machine() => Some("the host's init process cannot hold slots"),
+        Some(parent) if parent.is_host_init() => Some("the host's init process cannot hold slots"),
         Some(_) => None,
     };
-    if let Some(why) = why {
+    if let Some(message) = message {
         return Err(CliError::Usage(format!(
-            "--parent {}: {why}; in a shell, use --parent $$",
+            "--parent {}: {message}; in a shell, use --parent $$",
             arguments.parent
         )));
     }
     let mut signals = Signals::listen()?;
-    let mut keeper = HelperProcess::start()?;
-    let quiet = arguments.how.quiet;
-    let acquired = match keeper.granted(&mut signals, quiet).await {
+    let mut keeper = KeeperProcess::start()?;
+    let quiet = arguments.options.quiet;
+    let acquired = match keeper.wait_for_grant(&mut signals, quiet).await {
         Ok(acquired) => acquired,
         Err(error) => {
-            keeper.dismiss().await;
+            keeper.cancel().await;
             return Err(error.unless_quiet(quiet));
         }
     };
-    show(&acquired, &arguments.output, arguments.export)?;
-    keeper.go_on()?;
+    print_acquired(&acquired, &arguments.output, arguments.export)?;
+    keeper.detach()?;
     Ok(0)
 }
 
 /// Warns if the parent runs as another user and so cannot be stopped when the slots are lost.
-fn warn_of(arguments: &Arguments) {
-    let parent = Parent::of(arguments.parent).filter(Parent::is_beyond_reach);
-    if parent.is_some() && arguments.on_loss == OnLoss::Term && !arguments.how.quiet {
-        output::tell(format_args!(
+fn warn_if_unsignallable(arguments: &Arguments) {
+    let parent = Parent::of(arguments.parent).filter(Parent::is_unsignallable);
+    if parent.is_some() && arguments.on_loss == OnLoss::Term && !arguments.options.quiet {
+        output::print_stderr(format_args!(
             "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them",
-            Process::told(arguments.parent)
+            Process::describe(arguments.parent)
         ));
     }
 }
 
-fn show(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliError> {
+fn print_acquired(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliError> {
     if export {
         let line = |name: &str, value: &str| format!("export {name}='{value}'\n");
         let text = [
@@ -193,28 +193,28 @@ fn show(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliErr
         return output::print(&text.concat());
     }
     if output.format == Format::Table {
-        return output::say(&acquired.claim);
+        return output::print_line(&acquired.claim);
     }
     output.one(acquired, String::new)
 }
 
 /// A handle to the keeper process.
-struct HelperProcess {
+struct KeeperProcess {
     child: Child,
-    lines: tokio::sync::mpsc::Receiver<Line>,
+    receiver: tokio::sync::mpsc::Receiver<KeeperMessage>,
 }
 
 /// Capacity of the channel for keeper messages.
-const LINES_MAX: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
-impl HelperProcess {
+impl KeeperProcess {
     /// Spawns a keeper with the same arguments as this process.
     fn start() -> Result<Self, CliError> {
         let failed = |source: std::io::Error| {
-            let why = format!("failed to start the background process: {source}");
-            ended(exit::FAILED, why)
+            let message = format!("failed to start the background process: {source}");
+            with_exit_code(exit::FAILED, message)
         };
-        let mut command: Command = itself();
+        let mut command: Command = current_exe_command();
         // Skip the program name and `acquire`.
         let arguments = std::env::args_os().skip(2);
         let mut child = command
@@ -230,55 +230,61 @@ impl HelperProcess {
             .map_err(failed)?;
         let output = child.stdout.take();
         let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
-        let (tell, lines) = tokio::sync::mpsc::channel(LINES_MAX);
-        std::thread::spawn(move || messages(output).try_for_each(|it| tell.blocking_send(it)));
-        Ok(Self { child, lines })
+        let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);
+        std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
+        Ok(Self { child, receiver })
     }
 
     /// Waits for the grant, printing why the request is still waiting.
-    async fn granted(&mut self, signals: &mut Signals, quiet: bool) -> Result<Acquired, CliError> {
+    async fn wait_for_grant(
+        &mut self,
+        signals: &mut Signals,
+        quiet: bool,
+    ) -> Result<Acquired, CliError> {
         loop {
             let line = tokio::select! {
-                line = self.lines.recv() => line,
-                signal = signals.end() => return Err(interrupted(signal, "")),
+                line = self.receiver.recv() => line,
+                signal = signals.next_terminating() => return Err(interrupted(signal, "")),
             };
             match line {
-                Some(Line::Waiting(_)) if quiet => {}
-                Some(Line::Waiting(reason)) => output::tell(reason),
-                Some(Line::Warning(warning)) => warnings::print(&warning),
-                Some(Line::Granted(acquired)) => return Ok(acquired),
-                Some(Line::Failed { code, message }) => return Err(ended(code, message)),
+                Some(KeeperMessage::Waiting(_)) if quiet => {}
+                Some(KeeperMessage::Waiting(reason)) => output::print_stderr(reason),
+                Some(KeeperMessage::Warning(warning)) => warnings::print(&warning),
+                Some(KeeperMessage::Granted(acquired)) => return Ok(acquired),
+                Some(KeeperMessage::Failed { code, message }) => {
+                    return Err(with_exit_code(code, message));
+                }
                 None => {
                     let why = "the background process exited unexpectedly; no slots are held";
-                    return Err(ended(exit::FAILED, why));
+                    return Err(with_exit_code(exit::FAILED, why));
                 }
             }
         }
     }
 
     /// Instructs the keeper to keep holding the slots after this process exits.
-    fn go_on(mut self) -> Result<(), CliError> {
+    fn detach(mut self) -> Result<(), CliError> {
         let input = self.child.stdin.as_mut();
-        let told = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
-        match told {
+        let written = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
+        match written {
             Some(Ok(())) => Ok(()),
             _ => {
-                let why = "the background process exited; its slots are released";
-                Err(ended(exit::FAILED, why))
+                let message = "the background process exited; its slots are released";
+                Err(with_exit_code(exit::FAILED, message))
             }
         }
     }
 
     /// Instructs the keeper to release its slots, and waits for it to exit.
-    async fn dismiss(mut self) {
+    async fn cancel(mut self) {
         drop(self.child.stdin.take());
-        let ended = tokio::task::spawn_blocking(move || self.child.wait());
+        let exited = tokio::task::spawn_blocking(move || self.child.wait());
         // The keeper's exit status does not matter.
-        let _ = ended.await;
+        let _ = exited.await;
     }
 }
 
 /// Returns the default holder description: the host and the script's process ID and name.
-fn purpose(parent: i32) -> String {
-    ask::purpose(&Process::told(parent))
+fn default_holder(parent: i32) -> String {
+    ask::default_holder(&Process::describe(parent))
 }

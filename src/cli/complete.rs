@@ -22,15 +22,15 @@ use crate::cli::output;
 /// The name under which kubectl invokes this binary for completion.
 pub(super) const NAME: &str = "kubectl_complete-sluice";
 /// The first argument that the shell scripts pass.
-pub(super) const WORD: &str = "__complete";
+pub(super) const SUBCOMMAND: &str = "__complete";
 /// Timeout for reading candidates from the cluster.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The directive that disables file completion in kubectl.
 const NO_FILES: &str = ":4";
 
 /// The kind of word being completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wanted<'a> {
+enum CompletionKind<'a> {
     Subcommand,
     Flag,
     /// A flag value or a positional argument.
@@ -41,7 +41,7 @@ enum Wanted<'a> {
 /// The connection and namespace flags typed so far.
 #[derive(Debug, Parser)]
 #[command(ignore_errors = true, disable_help_flag = true)]
-struct Typed {
+struct TypedScope {
     #[command(flatten)]
     scope: Scope,
 }
@@ -52,10 +52,10 @@ pub(super) fn run(mut command: Command, words: &[String]) -> Result<(), CliError
     let (last, typed) = words
         .split_last()
         .map_or(("", words), |(it, rest)| (it, rest));
-    let (command, wanted) = wanted(&command, typed, last);
-    let mut found = match wanted {
-        Wanted::Value(arg) if arg.get_possible_values().is_empty() => names(arg, typed),
-        known => offered(command, known),
+    let (command, kind) = classify(&command, typed, last);
+    let mut found = match kind {
+        CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => names(arg, typed),
+        known => static_candidates(command, known),
     };
     found.retain(|it| it.starts_with(last));
     found.push(NO_FILES.to_owned());
@@ -63,35 +63,39 @@ pub(super) fn run(mut command: Command, words: &[String]) -> Result<(), CliError
 }
 
 /// Returns the subcommand typed so far and the kind of word expected next.
-fn wanted<'a>(command: &'a Command, typed: &[String], last: &str) -> (&'a Command, Wanted<'a>) {
-    let (mut command, mut flag, mut places) = (command, None, 0_usize);
+fn classify<'a>(
+    command: &'a Command,
+    typed: &[String],
+    last: &str,
+) -> (&'a Command, CompletionKind<'a>) {
+    let (mut command, mut flag, mut positionals) = (command, None, 0_usize);
     for word in typed {
         if flag.take().is_some() {
             continue;
         }
         if word.starts_with('-') {
             let takes_value = |it: &&Arg| it.get_action().takes_values() && !word.contains('=');
-            flag = command.get_arguments().find(|it| is_called(it, word));
+            flag = command.get_arguments().find(|it| matches_flag(it, word));
             flag = flag.filter(takes_value);
         } else if let Some(next) = command.find_subcommand(word) {
-            (command, places) = (next, 0);
+            (command, positionals) = (next, 0);
         } else {
-            places = places.saturating_add(1);
+            positionals = positionals.saturating_add(1);
         }
     }
-    let wanted = match flag {
-        Some(flag) => Wanted::Value(flag),
-        None if last.starts_with('-') => Wanted::Flag,
-        None if command.has_subcommands() => Wanted::Subcommand,
-        None => match command.get_positionals().nth(places) {
-            Some(argument) => Wanted::Value(argument),
-            None => Wanted::Nothing,
+    let kind = match flag {
+        Some(flag) => CompletionKind::Value(flag),
+        None if last.starts_with('-') => CompletionKind::Flag,
+        None if command.has_subcommands() => CompletionKind::Subcommand,
+        None => match command.get_positionals().nth(positionals) {
+            Some(argument) => CompletionKind::Value(argument),
+            None => CompletionKind::Nothing,
         },
     };
-    (command, wanted)
+    (command, kind)
 }
 
-fn is_called(arg: &Arg, word: &str) -> bool {
+fn matches_flag(arg: &Arg, word: &str) -> bool {
     let name = word.split('=').next().unwrap_or(word);
     match name.strip_prefix("--") {
         Some(long) => arg.get_long() == Some(long),
@@ -102,26 +106,26 @@ fn is_called(arg: &Arg, word: &str) -> bool {
 }
 
 /// Returns the candidates from the clap definition.
-fn offered(command: &Command, wanted: Wanted<'_>) -> Vec<String> {
-    match wanted {
-        Wanted::Nothing => Vec::new(),
-        Wanted::Value(arg) => {
+fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String> {
+    match kind {
+        CompletionKind::Nothing => Vec::new(),
+        CompletionKind::Value(arg) => {
             let values = arg.get_possible_values();
-            let shown = values.iter().filter(|it| !it.is_hide_set());
-            shown.map(|it| it.get_name().to_owned()).collect()
+            let visible = values.iter().filter(|it| !it.is_hide_set());
+            visible.map(|it| it.get_name().to_owned()).collect()
         }
-        Wanted::Flag => {
-            let shown = command.get_arguments().filter(|it| !it.is_hide_set());
-            let long = shown.filter_map(|it| it.get_long());
+        CompletionKind::Flag => {
+            let visible = command.get_arguments().filter(|it| !it.is_hide_set());
+            let long = visible.filter_map(|it| it.get_long());
             long.map(|it| format!("--{it}")).collect()
         }
-        Wanted::Subcommand => {
-            let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+        CompletionKind::Subcommand => {
+            let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
             let line = |it: &Command| match it.get_about() {
                 Some(about) => format!("{}\t{about}", it.get_name()),
                 None => it.get_name().to_owned(),
             };
-            shown.map(line).collect()
+            visible.map(line).collect()
         }
     }
 }
@@ -141,11 +145,11 @@ fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
     let (true, Ok(runtime)) = (is_namespace || is_key, runtime) else {
         return Vec::new();
     };
-    let Ok(Typed { scope }) = Typed::try_parse_from(about_server(typed)) else {
+    let Ok(TypedScope { scope }) = TypedScope::try_parse_from(scope_flags(typed)) else {
         return Vec::new();
     };
     let read = runtime.block_on(async {
-        let read = tokio::time::timeout(PATIENCE, listed(&scope, is_namespace));
+        let read = tokio::time::timeout(TIMEOUT, list_names(&scope, is_namespace));
         read.await.ok()?.ok()
     });
     read.unwrap_or_default()
@@ -153,23 +157,23 @@ fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
 
 /// Extracts the connection and namespace flags. Their parser would stop at the first unrelated
 /// word.
-fn about_server(typed: &[String]) -> Vec<&str> {
-    let known = Typed::command();
-    let mut kept = vec!["sluice"];
+fn scope_flags(typed: &[String]) -> Vec<&str> {
+    let known = TypedScope::command();
+    let mut flags = vec!["sluice"];
     let mut words = typed.iter().map(String::as_str);
     while let Some(word) = words.next() {
-        if word.starts_with('-') && known.get_arguments().any(|it| is_called(it, word)) {
-            kept.push(word);
+        if word.starts_with('-') && known.get_arguments().any(|it| matches_flag(it, word)) {
+            flags.push(word);
             if !word.contains('=') {
-                kept.extend(words.next());
+                flags.extend(words.next());
             }
         }
     }
-    kept
+    flags
 }
 
 /// Lists all namespaces, or the limits and locks in the current one.
-async fn listed(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliError> {
+async fn list_names(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliError> {
     let server = scope.open().await?;
     if is_namespace {
         let api: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(server.client);
@@ -186,20 +190,20 @@ async fn listed(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Arguments;
+    use crate::cli::Cli;
 
     /// Returns the candidates for `line`, or `<id>` for an argument that is completed from the
     /// cluster.
-    fn after(line: &str) -> Vec<String> {
-        let mut command = Arguments::command();
+    fn candidates_for(line: &str) -> Vec<String> {
+        let mut command = Cli::command();
         command.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, typed) = words.split_last().unwrap();
-        match wanted(&command, typed, last) {
-            (_, Wanted::Value(arg)) if arg.get_possible_values().is_empty() => {
+        match classify(&command, typed, last) {
+            (_, CompletionKind::Value(arg)) if arg.get_possible_values().is_empty() => {
                 vec![format!("<{}>", arg.get_id())]
             }
-            (command, wanted) => offered(command, wanted),
+            (command, kind) => static_candidates(command, kind),
         }
     }
 
@@ -208,18 +212,18 @@ mod tests {
         let words = "get -o json -n team --context=test".split(' ');
         let words: Vec<String> = words.map(str::to_owned).collect();
         assert_eq!(
-            about_server(&words),
+            scope_flags(&words),
             ["sluice", "-n", "team", "--context=test"]
         );
     }
 
     #[test]
     fn each_word_is_completed_with_what_can_stand_there() {
-        let commands = after("");
+        let commands = candidates_for("");
         assert!(commands.iter().any(|it| it.starts_with("limits\tList ")));
         assert!(!commands.iter().any(|it| it.starts_with("guardian")));
-        assert!(after("limits --").contains(&"--all-namespaces".to_owned()));
-        for (line, offered) in [
+        assert!(candidates_for("limits --").contains(&"--all-namespaces".to_owned()));
+        for (line, expected) in [
             ("get ", "<key>"),
             ("get -n ", "<namespace>"),
             ("get -n team ", "<key>"),
@@ -229,7 +233,7 @@ mod tests {
             ("limits -o ", "table json yaml"),
             ("limits ", ""),
         ] {
-            assert_eq!(after(line).join(" "), offered, "{line}");
+            assert_eq!(candidates_for(line).join(" "), expected, "{line}");
         }
     }
 }

@@ -123,15 +123,15 @@ enum LogFormat {
 
 impl Arguments {
     /// Returns the admission policies that must be enforced, honouring the deprecated flag.
-    fn guards(&self) -> Vec<String> {
-        let former: Vec<String> = given(&self.guard_bindings);
-        if former.is_empty() {
-            return given(&self.admission_policies);
+    fn required_policies(&self) -> Vec<String> {
+        let deprecated: Vec<String> = non_empty(&self.guard_bindings);
+        if deprecated.is_empty() {
+            return non_empty(&self.admission_policies);
         }
         warn!(
             "--guard-bindings and SLUICE_GUARD_BINDINGS are deprecated: use --admission-policies"
         );
-        former
+        deprecated
     }
 
     fn timing(&self) -> Result<Timing, CliError> {
@@ -151,9 +151,9 @@ impl Arguments {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    start_logs(arguments.log_format)?;
+    init_logging(arguments.log_format)?;
     let timing = arguments.timing()?;
-    let guards = arguments.guards();
+    let required_policies = arguments.required_policies();
     let mut server = client::configuration().await?;
     server.connect_timeout = Some(CONNECT_TIMEOUT);
     server.read_timeout = Some(READ_TIMEOUT);
@@ -188,7 +188,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
             reuse: arguments.reuse_claims,
         },
         memory: crate::cli::memory::bounds(arguments.max_requests_per_namespace),
-        guards,
+        guards: required_policies,
         process: None,
         election,
         also_ready: webhook.as_ref().map(Webhook::trusted),
@@ -196,19 +196,19 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let stop = stop_on_signal()?;
     let running = controller::run(config, transport, stop.clone());
     // Spawned, because worker threads wake each other faster than they wake the main thread.
-    let ended = tokio::spawn(running).await.map_err(CliError::Broken)?;
+    let result = tokio::spawn(running).await.map_err(CliError::Broken)?;
     if let Some(webhook) = webhook.filter(|_| *stop.borrow()) {
         webhook.linger().await;
     }
-    Ok(ended?)
+    Ok(result?)
 }
 
 /// Returns the non-empty names.
-fn given(names: &[String]) -> Vec<String> {
+fn non_empty(names: &[String]) -> Vec<String> {
     names.iter().filter(|it| !it.is_empty()).cloned().collect()
 }
 
-fn start_logs(format: LogFormat) -> Result<(), CliError> {
+fn init_logging(format: LogFormat) -> Result<(), CliError> {
     let filter = log::from_environment().map_err(|error| CliError::Usage(error.to_string()))?;
     let coloured = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let logs = tracing_subscriber::fmt()

@@ -8,11 +8,11 @@ use serde_json::{Map, Value, json};
 use crate::api::duration::parse_duration;
 use crate::api::key::Key;
 use crate::api::names;
-use crate::cli::error::{CliError, failed, unrendered};
+use crate::cli::error::{CliError, failed, render_error};
 use crate::cli::look::names::{check_label, check_label_value};
 use crate::cli::look::remedy::set_slots;
-use crate::cli::look::target::anywhere;
-use crate::cli::look::{Named, Scope, Server, kind, limits, owned, words};
+use crate::cli::look::target::qualified_args;
+use crate::cli::look::{Scope, Server, TargetArgs, kind, limits, owned, words};
 use crate::cli::output::{Format, Output};
 use crate::cli::run::warnings;
 use crate::ledger::{LimitKey, LimitKind};
@@ -29,7 +29,7 @@ Examples:
   sluice create matlab --slots 3 --dry-run > matlab.yaml")]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     /// Number of slots (per worker with --per-worker).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=1_000_000))]
     slots: Option<i32>,
@@ -100,9 +100,9 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     // manifest applies to any namespace, like that of `kubectl create --dry-run=client`.
     let target = arguments
         .named
-        .target(arguments.scope.named().unwrap_or_default())?;
+        .target(arguments.scope.explicit_namespace().unwrap_or_default())?;
     let mut manifest = manifest(&arguments, &target).map_err(CliError::Usage)?;
-    for warning in ineffective(&arguments) {
+    for warning in overridden_options(&arguments) {
         warnings::print(&warning);
     }
     if arguments.dry_run {
@@ -116,13 +116,13 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     manifest["metadata"]["namespace"] = target.namespace.as_str().into();
-    refuse_in_family(&server, &target).await?;
-    let object: DynamicObject = serde_json::from_value(manifest).map_err(unrendered)?;
+    ensure_not_in_family(&server, &target).await?;
+    let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
     let created = match api.create(&PostParams::default(), &object).await {
         Ok(created) => created,
         Err(kube::Error::Api(status)) if status.is_already_exists() => {
-            return Err(CliError::Conflict(exists(&target)));
+            return Err(CliError::Conflict(already_exists_message(&target)));
         }
         Err(source) => return Err(failed(format!("failed to create {target}"), source)),
     };
@@ -140,7 +140,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
 }
 
 /// Returns a warning for each option that another option overrides.
-fn ineffective(arguments: &Arguments) -> Vec<String> {
+fn overridden_options(arguments: &Arguments) -> Vec<String> {
     let mut warnings = Vec::new();
     if arguments.reserve_after_seconds.is_some() && arguments.order.as_deref() == Some("Strict") {
         warnings.push("--reserve-after-seconds has no effect with --order Strict".to_owned());
@@ -164,17 +164,17 @@ fn ineffective(arguments: &Arguments) -> Vec<String> {
     warnings
 }
 
-fn exists(target: &LimitKey) -> String {
-    let remedy = match target.kind {
+fn already_exists_message(target: &LimitKey) -> String {
+    let hint = match target.kind {
         LimitKind::Limit => format!("use `{}` to change its slots", set_slots(target, "N")),
-        LimitKind::Lock => format!("use `sluice get {}` to inspect it", anywhere(target)),
+        LimitKind::Lock => format!("use `sluice get {}` to inspect it", qualified_args(target)),
     };
-    format!("{target} already exists and was not changed; {remedy}")
+    format!("{target} already exists and was not changed; {hint}")
 }
 
 /// Fails if `target` belongs to a family, since a manually created limit would conflict with the
 /// one that the family manages.
-async fn refuse_in_family(server: &Server, target: &LimitKey) -> Result<(), CliError> {
+async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), CliError> {
     let Some(family) = owned::family(server, target, None).await? else {
         return Ok(());
     };
@@ -210,12 +210,12 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         }
         LimitKind::Limit if arguments.slots.is_none() => {
             // The namespace may not be known yet.
-            let place = match target.namespace.as_str() {
+            let namespace_flag = match target.namespace.as_str() {
                 "" => String::new(),
                 namespace => format!(" -n {namespace}"),
             };
             return Err(format!(
-                "{key} needs a number of slots: `sluice create {key} --slots N{place}`. To create a lock, use `sluice create lock/{key}{place}`"
+                "{key} needs a number of slots: `sluice create {key} --slots N{namespace_flag}`. To create a lock, use `sluice create lock/{key}{namespace_flag}`"
             ));
         }
         LimitKind::Limit => {}
@@ -224,7 +224,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
     let decay = arguments.decay.as_deref().map(decay);
     let idle = arguments.idle_seconds.filter(|_| !arguments.per_worker);
     let family = arguments.per_worker.then(|| family(arguments));
-    let spec = given([
+    let spec = json_object([
         ("slots", number(arguments.slots)),
         ("mode", text(&arguments.mode)),
         ("order", text(&arguments.order)),
@@ -246,7 +246,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         ("idleSeconds", number(idle)),
         ("perWorker", family.transpose()?),
     ]);
-    let metadata = given([
+    let metadata = json_object([
         ("name", Some(target.name.as_str().into())),
         (
             "namespace",
@@ -262,40 +262,40 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
 }
 
 /// Builds a JSON object from the fields that have a value.
-fn given<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
+fn json_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let fields = fields.into_iter();
     let fields = fields.filter_map(|(name, value)| Some((name.to_owned(), value?)));
     Value::Object(fields.collect())
 }
 
-fn number(given: Option<i32>) -> Option<Value> {
-    given.map(Value::from)
+fn number(value: Option<i32>) -> Option<Value> {
+    value.map(Value::from)
 }
 
-fn text(given: &Option<String>) -> Option<Value> {
-    given.clone().map(Value::from)
+fn text(value: &Option<String>) -> Option<Value> {
+    value.clone().map(Value::from)
 }
 
 fn family(arguments: &Arguments) -> Result<Value, String> {
     if let Some(label) = &arguments.pod_label {
-        check_label(label).map_err(|why| format!("--pod-label {label:?}: {why}"))?;
+        check_label(label).map_err(|reason| format!("--pod-label {label:?}: {reason}"))?;
     }
     let mut overrides = Map::new();
-    for said in &arguments.overrides {
-        let pair = said.split_once('=');
+    for entry in &arguments.overrides {
+        let pair = entry.split_once('=');
         let (worker, slots) = pair
             .and_then(|(worker, slots)| Some((worker, slots.parse::<u32>().ok()?)))
             .filter(|(worker, _)| !worker.is_empty())
-            .ok_or_else(|| format!("--override {said}: expected WORKER=N, such as worker-3=4"))?;
+            .ok_or_else(|| format!("--override {entry}: expected WORKER=N, such as worker-3=4"))?;
         let key = Key::parse(worker).ok();
         if key.is_none_or(|it| it.segments().count() != 1) {
             return Err(format!(
-                "--override {said}: invalid worker name {worker:?}; use lowercase letters and digits, separated by a single '-' or '.'"
+                "--override {entry}: invalid worker name {worker:?}; use lowercase letters and digits, separated by a single '-' or '.'"
             ));
         }
         overrides.insert(worker.to_owned(), slots.into());
     }
-    Ok(given([
+    Ok(json_object([
         ("podLabel", text(&arguments.pod_label)),
         (
             "overrides",
@@ -308,15 +308,16 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
 
 /// Parses a refill rate such as `2/1s` (two slots per second).
 fn decay(text: &str) -> Result<Value, String> {
-    let bad = |why: &str| format!("--decay {text}: {why}; expected N/TIME, such as 2/1s or 100/1h");
-    let (slots, time) = text.split_once('/').ok_or_else(|| bad("missing '/'"))?;
+    let invalid =
+        |reason: &str| format!("--decay {text}: {reason}; expected N/TIME, such as 2/1s or 100/1h");
+    let (slots, time) = text.split_once('/').ok_or_else(|| invalid("missing '/'"))?;
     let slots: u32 = slots
         .parse()
-        .map_err(|_| bad(&format!("{slots:?} is not a number of slots")))?;
-    let time = parse_duration(time).map_err(|why| bad(&why.to_string()))?;
+        .map_err(|_| invalid(&format!("{slots:?} is not a number of slots")))?;
+    let time = parse_duration(time).map_err(|reason| invalid(&reason.to_string()))?;
     let seconds = time.as_secs();
     if time.subsec_nanos() != 0 || seconds == 0 {
-        return Err(bad("the period must be in whole seconds"));
+        return Err(invalid("the period must be in whole seconds"));
     }
     Ok(json!({"slots": slots, "perSeconds": seconds}))
 }
@@ -326,19 +327,20 @@ fn allowed(text: &str) -> Result<Value, String> {
     if matches!(text, "Same" | "All") {
         return Ok(json!({"from": text}));
     }
-    let bad = |why: &str| {
+    let invalid = |reason: &str| {
         format!(
-            "--allow-namespaces {text:?}: {why}expected Same, All, or labels such as team=a,tier=gold"
+            "--allow-namespaces {text:?}: {reason}expected Same, All, or labels such as team=a,tier=gold"
         )
     };
     let mut labels = Map::new();
     for pair in text.split(',') {
-        let (name, value) = pair.split_once('=').ok_or_else(|| bad(""))?;
+        let (name, value) = pair.split_once('=').ok_or_else(|| invalid(""))?;
         let (name, value) = (name.trim(), value.trim());
-        check_label(name).map_err(|why| bad(&format!("label {name:?}: {why}; ")))?;
-        check_label_value(value).map_err(|why| bad(&format!("value {value:?}: {why}; ")))?;
+        check_label(name).map_err(|reason| invalid(&format!("label {name:?}: {reason}; ")))?;
+        check_label_value(value)
+            .map_err(|reason| invalid(&format!("value {value:?}: {reason}; ")))?;
         if labels.insert(name.to_owned(), value.into()).is_some() {
-            return Err(bad(&format!("duplicate label {name}; ")));
+            return Err(invalid(&format!("duplicate label {name}; ")));
         }
     }
     Ok(json!({"from": "Selector", "selector": {"matchLabels": labels}}))
@@ -351,31 +353,31 @@ mod tests {
     use super::*;
 
     #[derive(clap::Parser)]
-    struct Whole {
+    struct TestCli {
         #[command(flatten)]
         arguments: Arguments,
     }
 
-    fn made(namespace: &str, words: &str) -> Result<Value, String> {
-        let words = std::iter::once("create").chain(words.split(' '));
-        let whole = Whole::try_parse_from(words).map_err(|error| error.to_string())?;
-        let target = whole.arguments.named.target(namespace).unwrap();
-        manifest(&whole.arguments, &target)
+    fn build_manifest(namespace: &str, line: &str) -> Result<Value, String> {
+        let line = std::iter::once("create").chain(line.split(' '));
+        let cli = TestCli::try_parse_from(line).map_err(|error| error.to_string())?;
+        let target = cli.arguments.named.target(namespace).unwrap();
+        manifest(&cli.arguments, &target)
     }
 
     #[test]
     fn the_manifest_has_only_the_given_fields() {
         assert_eq!(
-            made("team", "gpu:a --slots 3").unwrap(),
+            build_manifest("team", "gpu:a --slots 3").unwrap(),
             json!({
                 "apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
                 "metadata": {"name": "gpu--a", "namespace": "team"}, "spec": {"slots": 3},
             })
         );
-        let anywhere = made("", "lock/deploy").unwrap();
+        let anywhere = build_manifest("", "lock/deploy").unwrap();
         assert_eq!(anywhere["metadata"], json!({"name": "deploy"}));
         let family = "ops/build --slots 2 --per-worker --override w=4 --max-workers 9";
-        let family = made("team", family).unwrap();
+        let family = build_manifest("team", family).unwrap();
         assert_eq!(family["metadata"]["namespace"], "ops");
         assert_eq!(
             family["spec"],
@@ -383,12 +385,12 @@ mod tests {
         );
         let rate = "api --slots 10 --decay 100/1m --lease 30 --lock-delay 5";
         assert_eq!(
-            made("team", rate).unwrap()["spec"],
+            build_manifest("team", rate).unwrap()["spec"],
             json!({"slots": 10, "decay": {"slots": 100, "perSeconds": 60},
                    "leaseDurationSeconds": 30, "lockDelaySeconds": 5})
         );
         let lock = "lock/deploy --mode Paused --allow-namespaces team=a,tier=gold";
-        let lock = made("team", lock).unwrap();
+        let lock = build_manifest("team", lock).unwrap();
         assert_eq!(lock["kind"], "Lock");
         let selector = json!({"matchLabels": {"team": "a", "tier": "gold"}});
         assert_eq!(
@@ -399,7 +401,7 @@ mod tests {
 
     #[test]
     fn wrong_and_conflicting_arguments_are_explained() {
-        for (words, why) in [
+        for (line, reason) in [
             (
                 "gpu",
                 "gpu needs a number of slots: `sluice create gpu --slots N`.",
@@ -442,8 +444,8 @@ mod tests {
             ("lock/deploy --sharing Fair", "is a lock"),
         ] {
             // The namespace is unknown until connected.
-            let error = made("", words).unwrap_err();
-            assert!(error.contains(why), "{words}: {error}");
+            let error = build_manifest("", line).unwrap_err();
+            assert!(error.contains(reason), "{line}: {error}");
         }
     }
 }

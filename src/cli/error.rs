@@ -13,7 +13,7 @@ pub enum CliError {
     #[error(transparent)]
     Run(#[from] crate::controller::RunError),
     /// A request to the API server failed.
-    #[error("{what}: {}", refusal::said(source))]
+    #[error("{what}: {}", refusal::describe(source))]
     Server {
         /// The failed operation, such as `failed to read limit team/db`.
         what: String,
@@ -94,7 +94,7 @@ impl CliError {
     }
 
     /// Returns the exit code, or `default` if the error has no specific one.
-    pub(super) fn code_or(&self, failed: u8) -> u8 {
+    pub(super) fn code_or(&self, default: u8) -> u8 {
         match self {
             Self::Ended { code, .. } => *code,
             Self::Killed { signal, .. } => exit::by_signal(*signal),
@@ -104,7 +104,7 @@ impl CliError {
                 source: kube::Error::Api(status),
                 ..
             } if status.code == 422 => exit::USAGE,
-            _ => failed,
+            _ => default,
         }
     }
 
@@ -132,14 +132,14 @@ impl CliError {
 }
 
 /// Creates an error with a specific exit code.
-pub(super) fn ended(code: u8, message: impl Into<String>) -> CliError {
+pub(super) fn with_exit_code(code: u8, message: impl Into<String>) -> CliError {
     CliError::Ended {
         code,
         message: message.into(),
     }
 }
 
-pub(super) fn unrendered(error: impl std::fmt::Display) -> CliError {
+pub(super) fn render_error(error: impl std::fmt::Display) -> CliError {
     CliError::Render(error.to_string())
 }
 

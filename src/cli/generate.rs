@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Command;
 
 use crate::api::{crds, reference};
-use crate::cli::error::{CliError, unrendered};
+use crate::cli::error::{CliError, render_error};
 use crate::cli::manual;
 
 /// Arguments of `sluice crds`.
@@ -14,7 +14,7 @@ use crate::cli::manual;
 #[command(after_help = "\
 Examples:
   sluice crds --output crds && kubectl apply --server-side -f crds")]
-pub(super) struct Crds {
+pub(super) struct CrdsArgs {
     /// Output directory.
     #[arg(long, default_value = "crds")]
     output: PathBuf,
@@ -22,31 +22,31 @@ pub(super) struct Crds {
 
 /// Arguments of `sluice api-reference` and `sluice cli-reference`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Reference {
+pub(super) struct ReferenceArgs {
     /// Output file. Defaults to the corresponding page in docs/.
     #[arg(long)]
     output: Option<PathBuf>,
 }
 
-impl Reference {
+impl ReferenceArgs {
     fn write(&self, page: &str, text: &str) -> Result<(), CliError> {
         let file = self.output.as_deref();
         write(file.unwrap_or_else(|| Path::new(page)), text)
     }
 }
 
-pub(super) fn cli_reference(arguments: &Reference, command: Command) -> Result<(), CliError> {
-    let text = manual::render(command).map_err(unrendered)?;
+pub(super) fn cli_reference(arguments: &ReferenceArgs, command: Command) -> Result<(), CliError> {
+    let text = manual::render(command).map_err(render_error)?;
     arguments.write("docs/cli.md", &text)
 }
 
-pub(super) fn reference(arguments: &Reference) -> Result<(), CliError> {
-    let text = reference::render_reference().map_err(unrendered)?;
+pub(super) fn reference(arguments: &ReferenceArgs) -> Result<(), CliError> {
+    let text = reference::render_reference().map_err(render_error)?;
     arguments.write("docs/api.md", &text)
 }
 
-pub(super) fn crds(arguments: &Crds) -> Result<(), CliError> {
-    for (name, yaml) in crds::render_crds().map_err(unrendered)? {
+pub(super) fn crds(arguments: &CrdsArgs) -> Result<(), CliError> {
+    for (name, yaml) in crds::render_crds().map_err(render_error)? {
         write(&arguments.output.join(name), &yaml)?;
     }
     Ok(())

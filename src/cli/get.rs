@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use crate::cli::error::CliError;
 use crate::cli::look::rows::{self, LimitRow};
-use crate::cli::look::{Named, Scope, limits, words};
+use crate::cli::look::{Scope, TargetArgs, limits, words};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::table::{Table, Tone, painted};
+use crate::cli::table::{Table, Tone, styled};
 use crate::ledger::bounds::STATUS_SCHEMA;
 use crate::ledger::{LimitKind, LimitObject, Micros, later_format};
 
@@ -24,7 +24,7 @@ Examples:
   sluice get build:worker-1 -o yaml")]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -85,7 +85,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         Vec::new()
     };
     if arguments.output.format == Format::Table {
-        output::warn(&server.warnings([target.namespace.as_str()]).await);
+        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
     }
     let now = Micros(server.clock.micros());
     let details = details(target.kind, object, &siblings, now);
@@ -137,14 +137,14 @@ fn coming_back(limit: &LimitObject) -> Option<f64> {
 
 fn text(details: &Details) -> String {
     let row = &details.row;
-    let here = format!("{} -n {}", row.short(), row.namespace);
+    let cli_target = format!("{} -n {}", row.short(), row.namespace);
     let mut out = rows::limit_table(std::slice::from_ref(row), true);
     // Writing to a String cannot fail.
     let mut line = |text: String| {
         let _ = writeln!(out, "{text}");
     };
     if row.ready != Some(true) {
-        line(painted(&row.message, Tone::Bad));
+        line(styled(&row.message, Tone::Bad));
     }
     if let Some(used) = details.coming_back {
         let decay = &details.spec["decay"];
@@ -154,20 +154,20 @@ fn text(details: &Details) -> String {
         ));
     }
     if let Some(why) = &details.later {
-        let said = format!("the status may be displayed incorrectly: {why}");
-        line(painted(&said, Tone::Notable));
+        let message = format!("the status may be displayed incorrectly: {why}");
+        line(styled(&message, Tone::Notable));
     }
     if let Some(why) = &details.quarantine {
-        let said = format!(
-            "quarantined: {why}; run `sluice quarantine {here} --end` to end the quarantine"
+        let message = format!(
+            "quarantined: {why}; run `sluice quarantine {cli_target} --end` to end the quarantine"
         );
-        line(painted(&said, Tone::Notable));
+        line(styled(&message, Tone::Notable));
     }
     for condition in &details.conditions {
         let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated");
         if condition.holds && !expected {
-            let said = format!("{}: {}", condition.kind, condition.message);
-            line(painted(&said, Tone::Notable));
+            let message = format!("{}: {}", condition.kind, condition.message);
+            line(styled(&message, Tone::Notable));
         }
     }
     if !details.released.is_empty() {
@@ -191,10 +191,10 @@ fn text(details: &Details) -> String {
             rows::limit_table(&details.workers, false).trim_end()
         ));
     }
-    let more = format!(
-        "\nrun `sluice holders {here}` to list the holders, or `sluice queue {here}` to list the queue"
+    let hint = format!(
+        "\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue"
     );
-    line(painted(&more, Tone::Faint));
+    line(styled(&hint, Tone::Faint));
     out
 }
 
@@ -224,7 +224,7 @@ mod tests {
     fn a_limit_with_decay_shows_the_slots_that_have_yet_to_come_back() {
         let level = json!({"level": {"units": 150_000, "unitsPerSlot": 60_000}});
         let ten = 1_795_255_200_u64;
-        for (status, seconds, in_use, shown) in [
+        for (status, seconds, in_use, expected) in [
             (&level, 0, 3, "2.5 used slots"),
             (&level, 30, 2, "1.5 used slots"),
             (&level, 3_600, 0, "0.0 used slots"),
@@ -234,7 +234,7 @@ mod tests {
             let details = details(LimitKind::Limit, limit(status.clone()), &[], now);
             assert_eq!(details.row.in_use, in_use);
             let text = text(&details);
-            let line = format!("{shown} are not refilled yet (refill rate: 2 every 60 s)");
+            let line = format!("{expected} are not refilled yet (refill rate: 2 every 60 s)");
             assert!(text.contains(&line), "{text}");
         }
     }

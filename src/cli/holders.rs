@@ -2,9 +2,9 @@
 //! pods, claims and Jobs.
 
 use crate::cli::error::CliError;
-use crate::cli::look::request::{self, Facts};
-use crate::cli::look::target::anywhere;
-use crate::cli::look::{Named, Scope, limits, rows, unhealthy};
+use crate::cli::look::request::{self, HolderInfo};
+use crate::cli::look::target::qualified_args;
+use crate::cli::look::{Scope, TargetArgs, limits, rows, unhealthy};
 use crate::cli::output::Output;
 use crate::controller::translate;
 use crate::ledger::{HolderKind, Micros};
@@ -18,7 +18,7 @@ Examples:
   sluice holders lock/production -o json | jq -r '.items[].name'")]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -30,26 +30,26 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let limit = translate::limit(target.kind, limits::get(&server, &target).await?);
     let holders = |kind| {
         let entries = rows::entries(&limit).map(|(lease, _)| lease);
-        request::places(entries.filter(|it| it.kind == kind))
+        request::keys(entries.filter(|it| it.kind == kind))
     };
-    let mut facts = Facts::new();
+    let mut holder_info = HolderInfo::new();
     let mut notes = server.warnings([target.namespace.as_str()]).await;
     for kind in [HolderKind::Pod, HolderKind::Claim, HolderKind::Job] {
-        let places = holders(kind);
-        let known = request::facts(&server.client, kind, &places).await;
-        if known.len() < places.len() {
+        let keys = holders(kind);
+        let known = request::lookup(&server.client, kind, &keys).await;
+        if known.len() < keys.len() {
             notes.push(format!(
                 "you do not have permission to read some {}s, so their phases are missing",
                 kind.word()
             ));
         }
-        facts.extend(known);
+        holder_info.extend(known);
     }
     let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
     if is_family {
         notes.push(format!(
             "{target} is a family, so its holders are recorded in its per-worker limits; run `sluice get {}` to list those limits",
-            anywhere(&target)
+            qualified_args(&target)
         ));
     }
     let now = Micros(server.clock.micros());
@@ -61,7 +61,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         report.unhealthy.retain(|it| it.needs_proof);
         notes.extend(unhealthy::messages(&report.unhealthy));
     }
-    let items = rows::holders(&limit, &facts);
+    let items = rows::holders(&limit, &holder_info);
     for (kind, until) in [
         (
             "Job",

@@ -4,13 +4,13 @@
 //! named subcommand that does something else.
 
 use crate::cli::error::CliError;
-use crate::cli::look::target::anywhere;
+use crate::cli::look::target::qualified_args;
 use crate::cli::look::{kind, target};
 use crate::ledger::LimitKey;
 
 /// Arguments of an unsupported subcommand.
 #[derive(Debug, clap::Args)]
-pub(super) struct Named {
+pub(super) struct UnsupportedArgs {
     /// Limit or lock.
     key: String,
     /// Remaining arguments.
@@ -19,10 +19,10 @@ pub(super) struct Named {
 }
 
 /// Points the user to `kubectl delete`.
-pub(super) fn delete(named: &Named) -> Result<(), CliError> {
-    let it = target::parse(&named.key, false, "")?;
+pub(super) fn delete(arguments: &UnsupportedArgs) -> Result<(), CliError> {
+    let it = target::parse(&arguments.key, false, "")?;
     let resource = kind::resource(it.kind);
-    let more: String = named.more.iter().map(|it| format!(" {it}")).collect();
+    let more: String = arguments.more.iter().map(|it| format!(" {it}")).collect();
     Err(CliError::Usage(format!(
         "use `kubectl delete {}.{} {}{more}`",
         resource.plural, resource.group, it.name
@@ -31,17 +31,17 @@ pub(super) fn delete(named: &Named) -> Result<(), CliError> {
 
 /// Explains that a lock is freed by its holder. `sluice release` is only for a holder whose
 /// termination went unnoticed.
-pub(super) fn unlock(named: &Named) -> Result<(), CliError> {
-    let is_lock = target::parse(&named.key, true, "").is_ok();
-    let it = target::parse(&named.key, is_lock, "")?;
-    Err(CliError::Usage(free(&it)))
+pub(super) fn unlock(arguments: &UnsupportedArgs) -> Result<(), CliError> {
+    let is_lock = target::parse(&arguments.key, true, "").is_ok();
+    let it = target::parse(&arguments.key, is_lock, "")?;
+    Err(CliError::Usage(release_hint(&it)))
 }
 
 /// Explains how to free a limit or lock that has another holder.
-pub(super) fn free(it: &LimitKey) -> String {
+pub(super) fn release_hint(it: &LimitKey) -> String {
     let key = match it.namespace.as_str() {
         "" => it.short(),
-        _ => anywhere(it),
+        _ => qualified_args(it),
     };
     format!(
         "{key} is freed when its holder terminates or releases it; use `sluice holders {key}` to find the holder. If a terminated holder is still counted, use `sluice release {key} --holder NAME --force --reason TEXT`. To release your own claim, use `sluice release claim/NAME`"
@@ -54,20 +54,23 @@ mod tests {
 
     #[test]
     fn what_people_expect_from_other_tools_is_answered() {
-        let named = |key: &str| Named {
+        let arguments = |key: &str| UnsupportedArgs {
             key: key.to_owned(),
             more: vec!["-n".to_owned(), "team".to_owned()],
         };
-        let said = delete(&named("lock/deploy")).unwrap_err().to_string();
-        assert_eq!(said, "use `kubectl delete locks.sluice.dev deploy -n team`");
+        let message = delete(&arguments("lock/deploy")).unwrap_err().to_string();
+        assert_eq!(
+            message,
+            "use `kubectl delete locks.sluice.dev deploy -n team`"
+        );
         for (key, holders) in [
             ("deploy", "`sluice holders lock/deploy`"),
             ("lock/deploy", "`sluice holders lock/deploy`"),
             ("climit/gpu", "`sluice holders gpu`"),
             ("ops/deploy", "`sluice holders lock/deploy -n ops`"),
         ] {
-            let said = unlock(&named(key)).unwrap_err().to_string();
-            assert!(said.contains(holders), "{said}");
+            let message = unlock(&arguments(key)).unwrap_err().to_string();
+            assert!(message.contains(holders), "{message}");
         }
     }
 }

@@ -37,18 +37,18 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         {
             return Err(limits::no_namespace(name));
         }
-        let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
-        output::warn(&[format!(
-            "no limits or locks found{place}; create a limit with `sluice create matlab --slots 3`"
+        let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        output::print_notes(&[format!(
+            "no limits or locks found{scope}; create a limit with `sluice create matlab --slots 3`"
         )]);
         return Ok(());
     }
     arguments.output.list(&items, &notes, || {
-        let shown = items.iter().cloned();
-        let shown = shown.map(|it| {
-            let pulse = controllers.of(&it.namespace);
-            it.under(&pulse)
+        let displayed = items.iter().cloned();
+        let displayed = displayed.map(|it| {
+            let health = controllers.health_of(&it.namespace);
+            it.with_health(&health)
         });
-        rows::limit_table(&shown.collect::<Vec<_>>(), namespace.is_none())
+        rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
     })
 }

@@ -69,7 +69,7 @@ describe anything that could not be read. Timestamps are RFC 3339 in UTC. Set `N
 ";
 
 /// The sections that follow the exit codes.
-const RIGHTS: &str = "
+const PERMISSIONS: &str = "
 ## Permissions
 
 | task | required permissions | chart role |
@@ -95,7 +95,7 @@ Timestamps are in Unix time.
 ";
 
 /// Commands whose options are documented on another page. The manual only lists their names.
-const ELSEWHERE: [(&str, &str); 2] = [
+const DOCUMENTED_ELSEWHERE: [(&str, &str); 2] = [
     (
         "sluice controller",
         "These options are set through the [chart values](../charts/sluice/values.yaml)",
@@ -129,8 +129,8 @@ pub(super) fn render(mut command: Command) -> Result<String, serde_json::Error> 
         *users.entry(option).or_default() += 1;
     }
     users.retain(|_, commands| *commands > 1);
-    let has_most = |(option, commands): (_, usize)| (option, commands * 2 > sections.len());
-    let shared: BTreeMap<_, bool> = users.into_iter().map(has_most).collect();
+    let is_common = |(option, commands): (_, usize)| (option, commands * 2 > sections.len());
+    let shared: BTreeMap<_, bool> = users.into_iter().map(is_common).collect();
 
     let mut out = HEADER.to_owned();
     out.push_str("| command | description |\n|---|---|\n");
@@ -138,16 +138,16 @@ pub(super) fn render(mut command: Command) -> Result<String, serde_json::Error> 
         // Writing to a String cannot fail.
         let _ = writeln!(out, "| {} | {} |", link(&it.path), cell(&it.about));
     }
-    let _ = write!(out, "{COMMON}```\n{}\n```\n{RIGHTS}", exit::HELP);
+    let _ = write!(out, "{COMMON}```\n{}\n```\n{PERMISSIONS}", exit::HELP);
     // The options that most commands share select the server and namespace, and already have a
     // section.
-    for ((name, meaning), _) in shared.iter().filter(|(_, has_most)| !**has_most) {
-        let _ = writeln!(out, "| `{name}` | {meaning} |");
+    for ((name, description), _) in shared.iter().filter(|(_, is_common)| !**is_common) {
+        let _ = writeln!(out, "| `{name}` | {description} |");
     }
     let codes = [exit::HELP, exit::HELP_WITHOUT_COMMAND].map(str::to_owned);
-    let mut said = BTreeMap::from(codes.map(|it| (it, "[exit codes](#exit-codes)".to_owned())));
+    let mut seen = BTreeMap::from(codes.map(|it| (it, "[exit codes](#exit-codes)".to_owned())));
     for it in &sections {
-        out.push_str(&section(it, &shared, &mut said)?);
+        out.push_str(&section(it, &shared, &mut seen)?);
     }
     out.push_str(METRICS);
     out.push_str(&reference_of_metrics());
@@ -188,11 +188,12 @@ fn option(it: &Arg) -> (String, String) {
     let short = it.get_short().filter(|_| it.get_long().is_some());
     let short = short.map_or_else(String::new, |short| format!("-{short}, "));
     let help = it.get_long_help().or(it.get_help());
-    let mut meaning = help.map(ToString::to_string).unwrap_or_default();
+    let mut description = help.map(ToString::to_string).unwrap_or_default();
     let values = it.get_possible_values();
     let values = values.iter().filter(|it| !it.is_hide_set());
     // Skip values that the help text already mentions.
-    let values = values.filter(|it| it.get_help().is_some() || !meaning.contains(it.get_name()));
+    let values =
+        values.filter(|it| it.get_help().is_some() || !description.contains(it.get_name()));
     let values: Vec<String> = values
         .map(|value| match value.get_help() {
             Some(help) => format!("`{}`: {help}", value.get_name()),
@@ -200,15 +201,15 @@ fn option(it: &Arg) -> (String, String) {
         })
         .collect();
     if !values.is_empty() {
-        let _ = write!(meaning, ". {}", values.join(", "));
+        let _ = write!(description, ". {}", values.join(", "));
     }
     let defaults = it.get_default_values().iter();
     let defaults: Vec<_> = defaults.map(|it| it.to_string_lossy()).collect();
     let has_default = it.get_action().takes_values() && !it.is_hide_default_value_set();
     if !defaults.is_empty() && has_default {
-        let _ = write!(meaning, ". Default: `{}`", defaults.join(","));
+        let _ = write!(description, ". Default: `{}`", defaults.join(","));
     }
-    (cell(&format!("{short}{it}")), cell(&meaning))
+    (cell(&format!("{short}{it}")), cell(&description))
 }
 
 /// Renders the section for one command, omitting text that appeared earlier. `shared` maps each
@@ -216,18 +217,20 @@ fn option(it: &Arg) -> (String, String) {
 fn section(
     it: &Section,
     shared: &BTreeMap<&(String, String), bool>,
-    said: &mut BTreeMap<String, String>,
+    seen: &mut BTreeMap<String, String>,
 ) -> Result<String, serde_json::Error> {
     // The command's summary is already in the overview table.
     let mut out = format!("\n## {}\n\n`{}`\n", it.path, it.usage);
     let (others, own): (Vec<_>, Vec<_>) = it.options.iter().partition(|it| shared.contains_key(it));
-    let elsewhere = ELSEWHERE.iter().find(|(path, _)| *path == it.path);
-    if let Some((_, place)) = elsewhere {
-        let _ = writeln!(out, "\n{place}: {}.", names(own.into_iter()));
+    let elsewhere = DOCUMENTED_ELSEWHERE
+        .iter()
+        .find(|(path, _)| *path == it.path);
+    if let Some((_, location)) = elsewhere {
+        let _ = writeln!(out, "\n{location}: {}.", names(own.into_iter()));
     } else if !own.is_empty() {
         out.push_str("\n| option | meaning |\n|---|---|\n");
-        for (name, meaning) in own {
-            let _ = writeln!(out, "| `{name}` | {meaning} |");
+        for (name, description) in own {
+            let _ = writeln!(out, "| `{name}` | {description} |");
         }
     }
     let others = names(others.into_iter().filter(|it| !shared[*it]));
@@ -237,12 +240,12 @@ fn section(
     let mut elsewhere = BTreeSet::new();
     let mut paragraphs = Vec::new();
     for paragraph in it.after.trim().split("\n\n").filter(|it| !it.is_empty()) {
-        match said.get(paragraph) {
-            Some(place) => {
-                elsewhere.insert(place.clone());
+        match seen.get(paragraph) {
+            Some(location) => {
+                elsewhere.insert(location.clone());
             }
             None => {
-                said.insert(paragraph.to_owned(), link(&it.path));
+                seen.insert(paragraph.to_owned(), link(&it.path));
                 paragraphs.push(paragraph);
             }
         }
@@ -251,10 +254,10 @@ fn section(
         let _ = writeln!(out, "\n```\n{}\n```", paragraphs.join("\n\n"));
     }
     if !elsewhere.is_empty() {
-        let places: Vec<String> = elsewhere.into_iter().collect();
-        let _ = writeln!(out, "\nSee also: {}.", places.join(", "));
+        let locations: Vec<String> = elsewhere.into_iter().collect();
+        let _ = writeln!(out, "\nSee also: {}.", locations.join(", "));
     }
-    out.push_str(&table(&fields(&it.path)?, &it.path, said));
+    out.push_str(&table(&fields(&it.path)?, &it.path, seen));
     Ok(out)
 }
 
@@ -270,35 +273,35 @@ fn names<'a>(options: impl Iterator<Item = &'a (String, String)>) -> String {
 
 /// Renders the table of a command's JSON output fields. Fields that were described earlier are only
 /// listed by name.
-fn table(fields: &[Field], path: &str, said: &mut BTreeMap<String, String>) -> String {
+fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> String {
     if fields.is_empty() {
         return String::new();
     }
     let is_list = fields.iter().all(|it| it.path.starts_with(ITEM));
     let of = if is_list { "each item" } else { "`-o json`" };
     let mut out = format!("\n| field of {of} | meaning |\n|---|---|\n");
-    let mut known = Vec::new();
+    let mut repeated = Vec::new();
     for Field {
         path: field,
         kind,
-        meaning,
+        description,
     } in fields
     {
         let field = field.trim_start_matches(ITEM);
         let name = field.rsplit('.').next().unwrap_or_default();
-        let key = format!("{name} {kind} {meaning}");
-        if said.contains_key(&key) {
-            known.push(format!("`{field}`"));
+        let key = format!("{name} {kind} {description}");
+        if seen.contains_key(&key) {
+            repeated.push(format!("`{field}`"));
         } else {
-            said.insert(key, link(path));
-            let _ = writeln!(out, "| `{field}`{kind} | {meaning} |");
+            seen.insert(key, link(path));
+            let _ = writeln!(out, "| `{field}`{kind} | {description} |");
         }
     }
-    if !known.is_empty() {
+    if !repeated.is_empty() {
         let _ = writeln!(
             out,
             "\nOther fields, as described above: {}.",
-            known.join(", ")
+            repeated.join(", ")
         );
     }
     out
@@ -322,7 +325,7 @@ struct Field {
     path: String,
     /// The type suffix, such as `, integer`. Empty for strings.
     kind: String,
-    meaning: String,
+    description: String,
 }
 
 fn fields(path: &str) -> Result<Vec<Field>, serde_json::Error> {
@@ -332,7 +335,7 @@ fn fields(path: &str) -> Result<Vec<Field>, serde_json::Error> {
         "sluice holders" => of::<HolderRow>(ITEM),
         "sluice queue" => of::<QueueRow>(ITEM),
         "sluice acquire" => of::<acquire::Acquired>(""),
-        "sluice why" => of::<why::Answer>(""),
+        "sluice why" => of::<why::Explanation>(""),
         "sluice check" => of::<check::Finding>(ITEM),
         _ => Ok(Vec::new()),
     }
@@ -351,13 +354,13 @@ fn rows(prefix: &str, schema: &Value, definitions: &Value, out: &mut Vec<Field>)
         out.push(Field {
             path: format!("{prefix}{name}"),
             kind: kind(property),
-            meaning: cell(property["description"].as_str().unwrap_or_default()),
+            description: cell(property["description"].as_str().unwrap_or_default()),
         });
         let item = property["items"]["$ref"].as_str();
         let item = item.and_then(|it| it.rsplit('/').next());
         // These fields are described where they first appear.
-        let known = item == Some("LimitRow");
-        if let Some(item) = item.filter(|_| !known) {
+        let repeated = item == Some("LimitRow");
+        if let Some(item) = item.filter(|_| !repeated) {
             let prefix = format!("{prefix}{name}[].");
             rows(&prefix, &definitions[item], definitions, out);
         }
@@ -386,13 +389,12 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::cli::Arguments;
+    use crate::cli::Cli;
 
     #[test]
     fn checked_in_manual_is_that_of_the_command() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md");
-        let same =
-            std::fs::read_to_string(file).ok() == Some(render(Arguments::command()).unwrap());
+        let same = std::fs::read_to_string(file).ok() == Some(render(Cli::command()).unwrap());
         assert!(
             same,
             "docs/cli.md is out of date: run `cargo run --bin sluice -- cli-reference`"

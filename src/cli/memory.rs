@@ -4,16 +4,16 @@ use crate::ledger::MemoryBounds;
 use crate::ledger::bounds::REQUEST_KB;
 
 /// The cgroup v2 memory limit: a number of bytes, or `max`.
-const LIMIT: &str = "/sys/fs/cgroup/memory.max";
+const CGROUP_LIMIT_PATH: &str = "/sys/fs/cgroup/memory.max";
 /// Memory reserved for the rest of the controller: code, connections and the largest list page.
-const BESIDES_BYTES: u64 = 96 * 1024 * 1024;
+const RESERVED_BYTES: u64 = 96 * 1024 * 1024;
 
 /// Returns the memory bounds for a controller that tracks up to `requests_per_namespace` requests
 /// in each namespace.
 pub(super) fn bounds(requests_per_namespace: u32) -> MemoryBounds {
     let requests = usize::try_from(requests_per_namespace).unwrap_or(usize::MAX);
-    let limit = std::fs::read_to_string(LIMIT).ok();
-    let total = limit.as_deref().and_then(within);
+    let limit = std::fs::read_to_string(CGROUP_LIMIT_PATH).ok();
+    let total = limit.as_deref().and_then(request_budget);
     MemoryBounds {
         namespace: requests.saturating_mul(REQUEST_KB),
         total: total.unwrap_or_else(|| MemoryBounds::default().total),
@@ -21,9 +21,9 @@ pub(super) fn bounds(requests_per_namespace: u32) -> MemoryBounds {
 }
 
 /// Returns the kilobytes available for requests under the cgroup `limit`, or `None` if unlimited.
-fn within(limit: &str) -> Option<usize> {
+fn request_budget(limit: &str) -> Option<usize> {
     let bytes: u64 = limit.trim().parse().ok()?;
-    usize::try_from(bytes.saturating_sub(BESIDES_BYTES) / 1024).ok()
+    usize::try_from(bytes.saturating_sub(RESERVED_BYTES) / 1024).ok()
 }
 
 #[cfg(test)]
@@ -32,8 +32,8 @@ mod tests {
 
     #[test]
     fn a_limit_leaves_room_for_the_rest_of_the_process() {
-        assert_eq!(within("268435456\n"), Some(160 * 1024));
-        assert_eq!(within("1048576"), Some(0));
-        assert_eq!(within("max\n"), None);
+        assert_eq!(request_budget("268435456\n"), Some(160 * 1024));
+        assert_eq!(request_budget("1048576"), Some(0));
+        assert_eq!(request_budget("max\n"), None);
     }
 }

@@ -64,7 +64,7 @@ pub use error::CliError;
 /// Concurrency limits and locks for Kubernetes.
 #[derive(Debug, Parser)]
 #[command(name = "sluice", version, about, max_term_width = 100)]
-struct Arguments {
+struct Cli {
     #[command(subcommand)]
     command: Subcommands,
 }
@@ -101,9 +101,9 @@ enum Subcommands {
     /// Update a limit.
     Set(set::Arguments),
     /// Stop granting slots; current holders keep theirs.
-    Pause(pause::Pause),
+    Pause(pause::PauseArgs),
     /// Resume granting slots after a pause.
-    Resume(pause::Resume),
+    Resume(pause::ResumeArgs),
     /// Release your own claim, or force-release a holder that has terminated.
     Release(release::Arguments),
     /// Report how many slots of a limit are in use outside Sluice.
@@ -116,15 +116,15 @@ enum Subcommands {
     /// Run the controller.
     Controller(controller::Arguments),
     /// Write the CRDs to a directory.
-    Crds(generate::Crds),
+    Crds(generate::CrdsArgs),
     /// Generate a shell completion script.
     Completion(completion::Arguments),
     /// Explain how to delete a limit or lock.
     #[command(hide = true, aliases = ["remove", "rm"])]
-    Delete(instead::Named),
+    Delete(instead::UnsupportedArgs),
     /// Explain how to free a lock.
     #[command(hide = true, aliases = ["force-unlock", "steal"])]
-    Unlock(instead::Named),
+    Unlock(instead::UnsupportedArgs),
     /// Spawn the command of `sluice run` and terminate it before the lease expires.
     #[command(hide = true, name = run::guardian::NAME)]
     Guardian(run::guard::Pipes),
@@ -136,25 +136,25 @@ enum Subcommands {
     Keeper(acquire::Arguments),
     /// Terminate a script that has lost its slots or its keeper.
     #[command(hide = true, name = acquire::watcher::NAME)]
-    Watcher(acquire::watcher::Watched),
+    Watcher(acquire::watcher::WatcherArgs),
     /// Write the API reference to a file.
     #[command(hide = true)]
-    ApiReference(generate::Reference),
+    ApiReference(generate::ReferenceArgs),
     /// Write the command-line reference to a file.
     #[command(hide = true)]
-    CliReference(generate::Reference),
+    CliReference(generate::ReferenceArgs),
 }
 
 /// Parses the process arguments, runs the subcommand and returns its exit code.
 pub fn main() -> u8 {
-    run::descriptors::note(&[]);
-    run::signals::hear_children();
-    if plugin::completes(Arguments::command) {
+    run::descriptors::record_inherited(&[]);
+    run::signals::reset_sigchld();
+    if plugin::try_complete(Cli::command) {
         return 0;
     }
-    let command = parsed().command;
+    let command = parse_args().command;
     // These subcommands fail with a dedicated code, since the user's command may exit with 1.
-    let holds = matches!(
+    let holds_slots = matches!(
         command,
         Subcommands::Run(_)
             | Subcommands::Lock(_)
@@ -166,26 +166,30 @@ pub fn main() -> u8 {
         Err(error) => {
             let text = error.to_string();
             if !text.is_empty() {
-                output::tell(lines(&text));
+                output::print_stderr(escape_lines(&text));
             }
             if let CliError::Killed { signal, .. } = &error {
-                run::signals::end_by(*signal);
+                run::signals::reraise(*signal);
             }
-            error.code_or(if holds { exit::FAILED } else { exit::FAILURE })
+            error.code_or(if holds_slots {
+                exit::FAILED
+            } else {
+                exit::FAILURE
+            })
         }
     }
 }
 
-fn parsed() -> Arguments {
-    let (mut command, matches) = plugin::matches(Arguments::command());
-    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
+fn parse_args() -> Cli {
+    let (mut command, matches) = plugin::matches(Cli::command());
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
 /// Escapes an error message for the terminal, preserving line breaks. Messages may contain text
 /// from other users.
-fn lines(text: &str) -> String {
-    let lines: Vec<String> = text.lines().map(table::printable).collect();
-    lines.join("\n")
+fn escape_lines(text: &str) -> String {
+    let escaped: Vec<String> = text.lines().map(table::printable).collect();
+    escaped.join("\n")
 }
 
 fn dispatch(command: Subcommands) -> Result<u8, CliError> {
@@ -193,22 +197,22 @@ fn dispatch(command: Subcommands) -> Result<u8, CliError> {
         // These subcommands must start quickly and need no async runtime.
         Subcommands::Guardian(pipes) => Ok(run::guard::run(&pipes)),
         Subcommands::Witness => Ok(run::witness::run()),
-        Subcommands::Watcher(watched) => Ok(acquire::watcher::run(&watched)),
+        Subcommands::Watcher(arguments) => Ok(acquire::watcher::run(&arguments)),
         command => {
             if matches!(command, Subcommands::Run(_) | Subcommands::Lock(_)) {
-                run::signals::hold();
+                run::signals::block_forwarded();
             }
             let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
-            let done = runtime.block_on(perform(command));
+            let result = runtime.block_on(dispatch_async(command));
             // Don't join the threads: one may be blocked on stdin forever.
             runtime.shutdown_background();
-            done
+            result
         }
     }
 }
 
-async fn perform(command: Subcommands) -> Result<u8, CliError> {
-    let done = match command {
+async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
+    let result = match command {
         Subcommands::Run(arguments) => return run::run(arguments).await,
         Subcommands::Lock(arguments) => return run::lock(arguments).await,
         Subcommands::Acquire(arguments) => return acquire::run(arguments).await,
@@ -234,13 +238,11 @@ async fn perform(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Delete(named) => instead::delete(&named),
         Subcommands::Unlock(named) => instead::unlock(&named),
         Subcommands::Crds(arguments) => generate::crds(&arguments),
-        Subcommands::Completion(arguments) => completion::run(&arguments, Arguments::command()),
+        Subcommands::Completion(arguments) => completion::run(&arguments, Cli::command()),
         Subcommands::ApiReference(arguments) => generate::reference(&arguments),
-        Subcommands::CliReference(arguments) => {
-            generate::cli_reference(&arguments, Arguments::command())
-        }
+        Subcommands::CliReference(arguments) => generate::cli_reference(&arguments, Cli::command()),
         // Already handled by `dispatch`.
         Subcommands::Guardian(_) | Subcommands::Witness | Subcommands::Watcher(_) => Ok(()),
     };
-    done.map(|()| 0)
+    result.map(|()| 0)
 }

@@ -13,7 +13,7 @@ use crate::cli::error::{CliError, failed};
 pub(super) const PAGE_SIZE: u32 = 500;
 
 /// Returns `namespace/name` for an object.
-pub(super) fn place(object: &impl ResourceExt) -> String {
+pub(super) fn namespaced_name(object: &impl ResourceExt) -> String {
     let namespace = object.namespace().unwrap_or_default();
     format!("{namespace}/{}", object.name_any())
 }
@@ -23,14 +23,14 @@ pub(super) fn place(object: &impl ResourceExt) -> String {
 pub(super) async fn list_all<K>(
     api: &Api<K>,
     what: &str,
-    wanted: impl Fn(&K) -> bool,
+    filter: impl Fn(&K) -> bool,
 ) -> Result<Vec<K>, CliError>
 where
     K: Clone + DeserializeOwned + Debug,
 {
     let mut found = Vec::new();
     list_pages(api, what, ListParams::default(), |object| {
-        if wanted(&object) {
+        if filter(&object) {
             found.push(object);
         }
     })
@@ -44,7 +44,7 @@ pub(super) async fn list_pages<K>(
     api: &Api<K>,
     what: &str,
     params: ListParams,
-    mut show: impl FnMut(K),
+    mut visit: impl FnMut(K),
 ) -> Result<(), CliError>
 where
     K: Clone + DeserializeOwned + Debug,
@@ -56,7 +56,7 @@ where
             .await
             .map_err(|source| failed(format!("failed to list {what}"), source))?;
         let next = page.metadata.continue_.filter(|token| !token.is_empty());
-        page.items.into_iter().for_each(&mut show);
+        page.items.into_iter().for_each(&mut visit);
         match next {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(()),
@@ -65,12 +65,12 @@ where
 }
 
 /// Applies a JSON patch to an object. Succeeds if the object no longer exists.
-pub(super) async fn patch_json<K>(api: &Api<K>, name: &str, steps: Value) -> kube::Result<()>
+pub(super) async fn patch_json<K>(api: &Api<K>, name: &str, operations: Value) -> kube::Result<()>
 where
     K: Clone + DeserializeOwned + Debug,
 {
-    let steps = serde_json::from_value(steps).map_err(kube::Error::SerdeError)?;
-    let patch = Patch::Json::<()>(steps);
+    let operations = serde_json::from_value(operations).map_err(kube::Error::SerdeError)?;
+    let patch = Patch::Json::<()>(operations);
     match api.patch(name, &PatchParams::default(), &patch).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         patched => patched.map(|_| ()),

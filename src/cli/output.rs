@@ -8,9 +8,9 @@ use std::io::{ErrorKind, Write as _};
 
 use serde::Serialize;
 
-use crate::cli::error::{CliError, unrendered};
-use crate::cli::table::fitted;
+use crate::cli::error::{CliError, render_error};
 use crate::cli::table::printable;
+use crate::cli::table::truncate;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -54,7 +54,7 @@ impl Output {
         table: impl FnOnce() -> String,
     ) -> Result<(), CliError> {
         self.one(&List { items, notes }, || {
-            warn(notes);
+            print_notes(notes);
             table()
         })
     }
@@ -65,16 +65,16 @@ impl Output {
         item: &T,
         text: impl FnOnce() -> String,
     ) -> Result<(), CliError> {
-        let shown = match self.format {
+        let rendered = match self.format {
             Format::Table => text(),
             Format::Json => {
-                let mut json = serde_json::to_string_pretty(item).map_err(unrendered)?;
+                let mut json = serde_json::to_string_pretty(item).map_err(render_error)?;
                 json.push('\n');
                 json
             }
-            Format::Yaml => serde_yaml::to_string(item).map_err(unrendered)?,
+            Format::Yaml => serde_yaml::to_string(item).map_err(render_error)?,
         };
-        print(&shown)
+        print(&rendered)
     }
 }
 
@@ -85,21 +85,21 @@ pub(super) fn can_redraw() -> bool {
 }
 
 /// Width assumed for a terminal that does not report one.
-const COLUMNS: u16 = 80;
+const DEFAULT_COLUMNS: u16 = 80;
 
 /// Truncates a line so that it can be redrawn in place. The last column stays empty, because
 /// writing to it makes terminals wrap.
-pub(super) fn in_place(line: &str) -> String {
+pub(super) fn fit_to_terminal(line: &str) -> String {
     let size = ratatui::crossterm::terminal::size();
-    let columns = size.map_or(COLUMNS, |(columns, _)| match columns {
-        0 => COLUMNS,
+    let columns = size.map_or(DEFAULT_COLUMNS, |(columns, _)| match columns {
+        0 => DEFAULT_COLUMNS,
         columns => columns,
     });
-    fitted(line, usize::from(columns.saturating_sub(1)))
+    truncate(line, usize::from(columns.saturating_sub(1)))
 }
 
 /// Prints notes to stderr.
-pub(super) fn warn(notes: &[String]) {
+pub(super) fn print_notes(notes: &[String]) {
     for note in notes {
         // A closed stderr must not prevent printing the result.
         let _ = writeln!(anstream::stderr(), "note: {}", printable(note));
@@ -108,7 +108,7 @@ pub(super) fn warn(notes: &[String]) {
 
 /// Prints a `sluice:` diagnostic to stderr. Unlike `eprintln!`, this ignores write errors such as a
 /// full disk or a closed log pipe.
-pub(super) fn tell(message: impl std::fmt::Display) {
+pub(super) fn print_stderr(message: impl std::fmt::Display) {
     // Use a single write so that output from concurrent processes does not interleave.
     let _ = std::io::stderr().write_all(format!("sluice: {message}\n").as_bytes());
 }
@@ -118,12 +118,12 @@ pub(super) fn print(text: &str) -> Result<(), CliError> {
     let mut out = anstream::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        printed => printed.map_err(unwritten),
+        printed => printed.map_err(stdout_error),
     }
 }
 
 /// Wraps a stdout write error.
-pub(super) fn unwritten(source: std::io::Error) -> CliError {
+pub(super) fn stdout_error(source: std::io::Error) -> CliError {
     CliError::Write {
         path: "standard output".to_owned(),
         source,
@@ -131,6 +131,6 @@ pub(super) fn unwritten(source: std::io::Error) -> CliError {
 }
 
 /// Prints a line to stdout.
-pub(super) fn say(line: &str) -> Result<(), CliError> {
+pub(super) fn print_line(line: &str) -> Result<(), CliError> {
     print(&format!("{line}\n"))
 }

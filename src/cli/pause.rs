@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use crate::cli::error::CliError;
-use crate::cli::look::target::anywhere;
-use crate::cli::look::{Named, Scope, limits, owned, rows};
+use crate::cli::look::target::qualified_args;
+use crate::cli::look::{Scope, TargetArgs, limits, owned, rows};
 use crate::cli::output;
 use crate::controller::translate;
 
@@ -14,9 +14,9 @@ use crate::controller::translate;
 Examples:
   sluice pause matlab
   sluice pause lock/production -n team    # until `sluice resume lock/production -n team`")]
-pub(super) struct Pause {
+pub(super) struct PauseArgs {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     #[command(flatten)]
     scope: Scope,
 }
@@ -27,27 +27,27 @@ pub(super) struct Pause {
 Examples:
   sluice resume matlab
   sluice resume lock/production -n team")]
-pub(super) struct Resume {
+pub(super) struct ResumeArgs {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     #[command(flatten)]
     scope: Scope,
 }
 
-pub(super) async fn pause(arguments: Pause) -> Result<(), CliError> {
-    set(&arguments.named, &arguments.scope, "Paused").await
+pub(super) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
+    set_mode(&arguments.named, &arguments.scope, "Paused").await
 }
 
-pub(super) async fn resume(arguments: Resume) -> Result<(), CliError> {
-    set(&arguments.named, &arguments.scope, "Active").await
+pub(super) async fn resume(arguments: ResumeArgs) -> Result<(), CliError> {
+    set_mode(&arguments.named, &arguments.scope, "Active").await
 }
 
-async fn set(named: &Named, scope: &Scope, mode: &str) -> Result<(), CliError> {
-    let (server, target) = named.open(scope).await?;
+async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result<(), CliError> {
+    let (server, target) = target_args.open(scope).await?;
     let object = limits::get(&server, &target).await?;
     if let Some(family) = owned::family(&server, &target, Some(&object)).await? {
         let verb = if mode == "Paused" { "pause" } else { "resume" };
-        let family = anywhere(&family.target);
+        let family = qualified_args(&family.target);
         return Err(CliError::Conflict(format!(
             "{target} is managed by its family, which would revert the change; use `sluice {verb} {family}` to {verb} all of its workers"
         )));
@@ -62,15 +62,15 @@ async fn set(named: &Named, scope: &Scope, mode: &str) -> Result<(), CliError> {
         (true, _) => format!("{target} is already active"),
         (false, "Paused") => format!(
             "{target} is paused: no new requests are granted, and holders keep their slots ({held} held); to resume, run `sluice resume {}`",
-            anywhere(&target)
+            qualified_args(&target)
         ),
         (false, _) => format!("{target} is active (was {before})"),
     };
-    output::say(&text)?;
+    output::print_line(&text)?;
     if mode == "Active" && limit.set_aside.is_some() {
-        output::warn(&[format!(
+        output::print_notes(&[format!(
             "{target} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
-            anywhere(&target)
+            qualified_args(&target)
         )]);
     }
     Ok(())

@@ -19,7 +19,7 @@ const PLUGIN: &str = "kubectl-sluice";
 const AS_PLUGIN: &str = "kubectl sluice";
 
 /// Unsupported kubectl flags, each with a suggested alternative.
-const OF_KUBECTL: [(&[&str], &str); 2] = [
+const UNSUPPORTED_KUBECTL_FLAGS: [(&[&str], &str); 2] = [
     (
         &["-w", "--watch"],
         "use `sluice top` or `sluice ui` to watch for changes",
@@ -32,40 +32,40 @@ const OF_KUBECTL: [(&[&str], &str); 2] = [
 
 /// Parses the process arguments against `root`. Also returns the clap definition, adjusted to the
 /// name the binary was invoked under. Exits on `--help`, `--version` or invalid arguments.
-pub(super) fn matches(whole: Command) -> (Command, ArgMatches) {
-    let called = std::env::args_os().next().unwrap_or_default();
-    let command = command(&called, whole);
+pub(super) fn matches(root: Command) -> (Command, ArgMatches) {
+    let argv0 = std::env::args_os().next().unwrap_or_default();
+    let command = command(&argv0, root);
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
-            acquire::cannot_begin();
+            acquire::on_usage_error();
         }
-        advised(error).exit()
+        with_hint(error).exit()
     });
     (command, matches)
 }
 
 /// Handles a completion request from kubectl or a shell. Returns `false` if this invocation is not
 /// one.
-pub(super) fn completes(whole: impl Fn() -> Command) -> bool {
+pub(super) fn try_complete(root: impl Fn() -> Command) -> bool {
     let mut words = std::env::args_os().peekable();
-    let called = words.next().unwrap_or_default();
-    let by_kubectl = Path::new(&called).file_stem() == Some(OsStr::new(complete::NAME));
-    if !by_kubectl && words.next_if(|it| it == complete::WORD).is_none() {
+    let argv0 = words.next().unwrap_or_default();
+    let by_kubectl = Path::new(&argv0).file_stem() == Some(OsStr::new(complete::NAME));
+    if !by_kubectl && words.next_if(|it| it == complete::SUBCOMMAND).is_none() {
         return false;
     }
     let words: Vec<String> = words.map(|it| it.to_string_lossy().into_owned()).collect();
     // If stdout is closed, there is no command line to complete.
-    let _ = complete::run(whole(), &words);
+    let _ = complete::run(root(), &words);
     true
 }
 
 /// Adds a hint to an error about an unsupported kubectl flag, replacing clap's suggestion of a
 /// similarly spelled flag.
-fn advised(mut error: Error) -> Error {
+fn with_hint(mut error: Error) -> Error {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else {
         return error;
     };
-    let mut hints = OF_KUBECTL.iter();
+    let mut hints = UNSUPPORTED_KUBECTL_FLAGS.iter();
     let hint = hints.find(|(flags, _)| flags.contains(&flag.as_str()));
     if let Some((_, hint)) = hint {
         error.remove(ContextKind::SuggestedArg);
@@ -76,19 +76,19 @@ fn advised(mut error: Error) -> Error {
 }
 
 /// Adjusts the clap definition to the name the binary was invoked under.
-fn command(called: &OsStr, whole: Command) -> Command {
-    let name = Path::new(called).file_stem().unwrap_or_default();
+fn command(argv0: &OsStr, root: Command) -> Command {
+    let name = Path::new(argv0).file_stem().unwrap_or_default();
     if name == PLUGIN {
-        renamed(whole.bin_name(AS_PLUGIN))
+        rewrite_examples(root.bin_name(AS_PLUGIN))
     } else {
-        whole
+        root
     }
 }
 
 /// Recursively rewrites the examples to use `kubectl sluice`.
-fn renamed(mut command: Command) -> Command {
+fn rewrite_examples(mut command: Command) -> Command {
     if let Some(text) = command.get_after_help() {
-        let text = in_examples(&text.to_string());
+        let text = rewrite_example_lines(&text.to_string());
         command = command.after_help(StyledStr::from(text));
     }
     let names: Vec<String> = command
@@ -96,12 +96,12 @@ fn renamed(mut command: Command) -> Command {
         .map(|it| it.get_name().to_owned())
         .collect();
     for name in names {
-        command = command.mut_subcommand(name, renamed);
+        command = command.mut_subcommand(name, rewrite_examples);
     }
     command
 }
 
-fn in_examples(text: &str) -> String {
+fn rewrite_example_lines(text: &str) -> String {
     let line = |line: &str| match line.strip_prefix("  sluice ") {
         Some(rest) => format!("  {AS_PLUGIN} {rest}"),
         None => line.to_owned(),
@@ -114,10 +114,10 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::cli::Arguments;
+    use crate::cli::Cli;
 
-    fn help(called: &str, words: &[&str]) -> String {
-        let mut command = command(OsStr::new(called), Arguments::command());
+    fn help(argv0: &str, words: &[&str]) -> String {
+        let mut command = command(OsStr::new(argv0), Cli::command());
         command.build();
         let mut at = &mut command;
         for word in words {
@@ -146,35 +146,38 @@ mod tests {
             ("sluice limits -w", "`sluice top`"),
             ("sluice get gpu --as bob", "`as: NAME`"),
         ] {
-            let command = command(OsStr::new("sluice"), Arguments::command());
+            let command = command(OsStr::new("sluice"), Cli::command());
             let error = command.try_get_matches_from(line.split(' ')).unwrap_err();
-            let said = advised(error).to_string();
-            assert!(said.contains(hint) && !said.contains("similar"), "{said}");
+            let message = with_hint(error).to_string();
+            assert!(
+                message.contains(hint) && !message.contains("similar"),
+                "{message}"
+            );
         }
     }
 
     #[test]
     fn clap_accepts_the_description_of_the_command() {
-        command(OsStr::new("sluice"), Arguments::command()).debug_assert();
-        command(OsStr::new(PLUGIN), Arguments::command()).debug_assert();
+        command(OsStr::new("sluice"), Cli::command()).debug_assert();
+        command(OsStr::new(PLUGIN), Cli::command()).debug_assert();
     }
 
     /// Every visible command has a description and examples.
     #[test]
     fn every_command_has_examples() {
-        fn look(command: &Command, path: &str) {
+        fn check(command: &Command, path: &str) {
             for it in command.get_subcommands().filter(|it| !it.is_hide_set()) {
                 let path = format!("{path} {}", it.get_name());
                 assert!(it.get_about().is_some(), "{path} has no description");
                 if it.has_subcommands() {
-                    look(it, &path);
+                    check(it, &path);
                 } else {
                     let help = it.get_after_help().map(ToString::to_string);
-                    let given = help.is_some_and(|help| help.contains(&format!("  {path}")));
-                    assert!(given, "{path} has no example");
+                    let has_example = help.is_some_and(|help| help.contains(&format!("  {path}")));
+                    assert!(has_example, "{path} has no example");
                 }
             }
         }
-        look(&Arguments::command(), "sluice");
+        check(&Cli::command(), "sluice");
     }
 }

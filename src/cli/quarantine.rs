@@ -25,7 +25,7 @@ use crate::cli::until;
 use crate::ledger::LimitKey;
 
 /// Maximum number of objects on the command line.
-const NAMED_MAX: usize = 1_000;
+const OBJECTS_MAX: usize = 1_000;
 
 /// Arguments of `sluice quarantine`.
 #[derive(Debug, clap::Args)]
@@ -62,23 +62,23 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let (client, _clock) = arguments.connection.open().await?;
     let found = find(&client, &arguments).await?;
     if found.is_empty() {
-        return output::say("no limits or locks found");
+        return output::print_line("no limits or locks found");
     }
-    let (mut changed, mut rest, mut failed) = (0_usize, 0_usize, 0_usize);
+    let (mut changed, mut unchanged, mut failed) = (0_usize, 0_usize, 0_usize);
     let deadline = until::deadline(arguments.wait_seconds);
     for (key, object) in &found {
-        let done = if arguments.end {
+        let result = if arguments.end {
             end(&client, key, deadline).await
         } else {
-            begin(&client, key, object, &arguments.reason).await
+            quarantine(&client, key, object, &arguments.reason).await
         };
-        match done {
+        match result {
             Ok(true) => changed += 1,
-            Ok(false) => rest += 1,
+            Ok(false) => unchanged += 1,
             Err(error) => {
                 failed += 1;
                 let (kind, name) = (kind::short(key.kind), &key.name);
-                output::tell(format_args!(
+                output::print_stderr(format_args!(
                     "{kind}/{name} in namespace {}: {error}",
                     key.namespace
                 ));
@@ -86,10 +86,10 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
     }
     let changed = counted(changed, "object");
-    output::say(&match arguments.end {
-        true => format!("{changed} released from quarantine, {rest} not quarantined"),
+    output::print_line(&match arguments.end {
+        true => format!("{changed} released from quarantine, {unchanged} not quarantined"),
         false => format!(
-            "{changed} quarantined, {rest} already quarantined; nothing is granted until you run the same command with --end"
+            "{changed} quarantined, {unchanged} already quarantined; nothing is granted until you run the same command with --end"
         ),
     })?;
     if failed > 0 {
@@ -122,14 +122,14 @@ async fn find(
         }
         return Ok(found);
     }
-    if arguments.objects.len() > NAMED_MAX {
+    if arguments.objects.len() > OBJECTS_MAX {
         return Err(CliError::Usage(format!(
-            "more than {NAMED_MAX} objects specified; use --all, or specify fewer"
+            "more than {OBJECTS_MAX} objects specified; use --all, or specify fewer"
         )));
     }
     let namespace = namespace.unwrap_or_else(|| client.default_namespace());
-    for named in &arguments.objects {
-        let key = target::parse(named, false, namespace)?;
+    for argument in &arguments.objects {
+        let key = target::parse(argument, false, namespace)?;
         let object = limits::api(client, &key).get(key.name.as_str()).await;
         let object = object.map_err(|source| failed(format!("failed to read {key}"), source))?;
         found.push((key, object));
@@ -137,32 +137,32 @@ async fn find(
     Ok(found)
 }
 
-fn is_set_aside(object: &DynamicObject) -> bool {
+fn is_quarantined(object: &DynamicObject) -> bool {
     let annotations = object.metadata.annotations.as_ref();
     annotations.is_some_and(|it| it.contains_key(names::QUARANTINE))
 }
 
 /// Returns `true` if a controller has observed the quarantine: the status has the condition and is
 /// not fenced.
-fn is_seen(object: &DynamicObject) -> bool {
+fn is_observed(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    let is_it = |it: &serde_json::Value| {
+    let is_quarantine_condition = |it: &serde_json::Value| {
         it["type"] == ConditionType::Quarantined.as_str()
             && it["status"] == "True"
             && it["reason"] == ConditionReason::SetAside.as_str()
     };
-    conditions.any(is_it) && status["fenced"] != true
+    conditions.any(is_quarantine_condition) && status["fenced"] != true
 }
 
 /// Quarantines an object. Returns `true` if the object was changed.
-async fn begin(
+async fn quarantine(
     client: &Client,
     key: &LimitKey,
     object: &DynamicObject,
     reason: &str,
 ) -> Result<bool, String> {
-    if is_set_aside(object) {
+    if is_quarantined(object) {
         return Ok(false);
     }
     annotate(client, key, object, Some(reason)).await
@@ -172,15 +172,15 @@ async fn begin(
 /// quarantined.
 async fn end(client: &Client, key: &LimitKey, deadline: Instant) -> Result<bool, String> {
     let api = limits::api(client, key);
-    let seen = until::seen(deadline, async || {
+    let observed = until::poll_until(deadline, async || {
         let found = api.get_opt(key.name.as_str()).await;
-        let found = found.map_err(|error| refusal::said(&error))?;
-        Ok::<_, String>(match found.filter(is_set_aside) {
-            Some(object) => is_seen(&object).then_some(Some(object)),
+        let found = found.map_err(|error| refusal::describe(&error))?;
+        Ok::<_, String>(match found.filter(is_quarantined) {
+            Some(object) => is_observed(&object).then_some(Some(object)),
             None => Some(None),
         })
     });
-    match seen.await? {
+    match observed.await? {
         Some(Some(object)) => annotate(client, key, &object, None).await,
         Some(None) => Ok(false),
         None => Err(
@@ -200,6 +200,6 @@ async fn annotate(
     match limits::merge_in(client, key, object, patch).await {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(false),
-        Err(error) => Err(refusal::said(&error)),
+        Err(error) => Err(refusal::describe(&error)),
     }
 }

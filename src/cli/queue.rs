@@ -8,11 +8,13 @@ use serde::Serialize;
 
 use crate::cli::error::CliError;
 use crate::cli::look::snapshot::Snapshot;
-use crate::cli::look::told::told;
-use crate::cli::look::{Named, Scope, limits, request, rows, words};
+use crate::cli::look::told::request_status;
+use crate::cli::look::{Scope, TargetArgs, limits, request, rows, words};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::table::{Cell, Table, Tone};
-use crate::ledger::{HolderKind, LimitKey, Micros, Reason, RequestPhase, Span, Told, Waiter};
+use crate::ledger::{
+    HolderKind, LimitKey, Micros, Reason, RequestPhase, RequestStatus, Span, Waiter,
+};
 
 /// The time within which a healthy controller grants free slots.
 const GRANTED_WITHIN: Span = Span::seconds(3);
@@ -30,7 +32,7 @@ the namespace holds (only with `sharing: Fair`), then by age. Clients that pool 
 POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.")]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
     /// raise a pod to.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
@@ -96,12 +98,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let mut snapshot =
         Snapshot::read(&server, &namespaces, Vec::new(), arguments.max_priority).await?;
     let waiters = snapshot.ledger.waiters(&key);
-    let stuck: Vec<_> = waiters
+    let overdue: Vec<_> = waiters
         .iter()
-        .filter(|it| it.kind != HolderKind::Claim && should_be_gone(&snapshot, it))
+        .filter(|it| it.kind != HolderKind::Claim && is_overdue(&snapshot, it))
         .map(|it| (it.uid.clone(), it.namespace.clone()))
         .collect();
-    snapshot.hear(&server, stuck).await;
+    snapshot.load_events(&server, overdue).await;
     let items = queue(&snapshot, &waiters);
     if !snapshot.has_read(&key) {
         return Err(CliError::Missing(format!(
@@ -114,22 +116,22 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         return Err(limits::missing(&server, &key).await);
     }
     let mut notes = snapshot.controllers.warnings([key.namespace.as_str()]);
-    notes.extend_from_slice(&snapshot.rights.notes);
+    notes.extend_from_slice(&snapshot.visibility.notes);
     if arguments.output.format == Format::Table {
         if items.is_empty() {
-            output::warn(&notes);
+            output::print_notes(&notes);
             let limit = snapshot.limits.get(&key);
             let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
             if waiting > 0 && snapshot.is_partly_read(&key) {
-                return output::say(&format!(
+                return output::print_line(&format!(
                     "{} waiting for {key}; you do not have permission to read the queue",
                     words::counted(waiting, "request")
                 ));
             }
-            return output::say(&format!("no pods or claims are waiting for {key}"));
+            return output::print_line(&format!("no pods or claims are waiting for {key}"));
         }
-        if let Some(how) = snapshot.limits.get(&key).and_then(rows::stands_still) {
-            output::warn(&[format!("{key} is {how}; nothing is being granted")]);
+        if let Some(state) = snapshot.limits.get(&key).and_then(rows::halted_state) {
+            output::print_notes(&[format!("{key} is {state}; nothing is being granted")]);
         }
     }
     arguments.output.list(&items, &notes, || {
@@ -143,7 +145,7 @@ pub(super) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<QueueRow> {
 }
 
 fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
-    let told = told(snapshot, &waiter.uid).unwrap_or_else(Told::just_come);
+    let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
     let (slots, mode) = waiter.amount.map(words::parts).unwrap_or_default();
     let read = snapshot.requests.get(&waiter.uid);
     QueueRow {
@@ -161,20 +163,20 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
         mode,
         priority: waiter.priority,
         since: words::time(waiter.arrival),
-        state: told.state,
-        reason: told.reason,
-        message: told.message,
-        brief: told.brief,
-        needs_attention: told.needs_attention,
+        state: status.state,
+        reason: status.reason,
+        message: status.message,
+        brief: status.brief,
+        needs_attention: status.needs_attention,
     }
 }
 
 /// Returns whether a request should have left the queue by now, because nothing visible blocks it.
 /// Only the controller's events can then explain the delay.
-fn should_be_gone(snapshot: &Snapshot, waiter: &Waiter) -> bool {
-    let told = snapshot.ledger.told(&waiter.uid, |_| true);
+fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
+    let status = snapshot.ledger.told(&waiter.uid, |_| true);
     snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
-        && told.is_some_and(|it| {
+        && status.is_some_and(|it| {
             it.phase() != RequestPhase::Waiting || it.reason() == Reason::LimitPending
         })
 }

@@ -16,13 +16,13 @@ fn rows_of(snapshot: &Snapshot, key: &str) -> Vec<QueueRow> {
 }
 
 /// Returns the position, name and reason of each row.
-fn shown(snapshot: &Snapshot, key: &str) -> Vec<String> {
+fn summaries(snapshot: &Snapshot, key: &str) -> Vec<String> {
     let rows = rows_of(snapshot, key).into_iter();
-    let shown = rows.map(|it| {
+    let summaries = rows.map(|it| {
         let position = it.position.map_or("-".to_owned(), |it| it.to_string());
         format!("{position} {} {}", it.name, it.reason)
     });
-    shown.collect()
+    summaries.collect()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn the_queue_is_sorted_by_priority_then_age_then_uid() {
         urgent,
     ];
     assert_eq!(
-        shown(&snapshot(&[gpu], &pods), "gpu"),
+        summaries(&snapshot(&[gpu], &pods), "gpu"),
         [
             "1 urgent WaitingForSlots",
             "2 twin-a WaitingForSlots",
@@ -70,7 +70,7 @@ fn a_request_that_cannot_be_granted_has_no_position() {
     ];
     let found = snapshot(&[gpu], &pods);
     assert_eq!(
-        shown(&found, "gpu"),
+        summaries(&found, "gpu"),
         [
             "1 next WaitingForSlots",
             "- gated OtherGates",
@@ -78,7 +78,7 @@ fn a_request_that_cannot_be_granted_has_no_position() {
             "- huge ExceedsLimit",
         ]
     );
-    assert_eq!(shown(&found, "nowhere"), ["- missing LimitNotFound"]);
+    assert_eq!(summaries(&found, "nowhere"), ["- missing LimitNotFound"]);
 }
 
 #[test]
@@ -130,14 +130,14 @@ fn a_family_shows_the_queues_of_its_workers() {
     ];
     let found = snapshot(&[family, child], &pods);
     assert_eq!(
-        shown(&found, "gpu"),
+        summaries(&found, "gpu"),
         [
             "1 first WaitingForSlots",
             "2 second WaitingForSlots",
             "- lost WorkerUnknown",
         ]
     );
-    let child = shown(&found, "gpu:a");
+    let child = summaries(&found, "gpu:a");
     assert_eq!(child.len(), 2, "{child:?}");
 }
 
@@ -152,18 +152,18 @@ fn the_queues_of_a_lock_and_a_paused_limit_show_the_reasons() {
     ];
     let found = snapshot(&[door, gpu], &pods);
     let rows = rows_of(&found, "lock/door");
-    let facts: Vec<_> = rows
+    let modes: Vec<_> = rows
         .iter()
         .map(|it| (it.mode.as_deref().unwrap(), it.reason.as_ref()))
         .collect();
     assert_eq!(
-        facts,
+        modes,
         [
             ("exclusive", "WaitingForSlots"),
             ("shared", "SlotsReserved")
         ]
     );
-    assert_eq!(shown(&found, "gpu"), ["1 calm LimitPaused"]);
+    assert_eq!(summaries(&found, "gpu"), ["1 calm LimitPaused"]);
 }
 
 /// A request counts only towards the limit that blocks it, not every limit that it names. Metrics
@@ -184,18 +184,21 @@ fn a_request_counts_for_the_limit_that_it_waits_for() {
     ];
     let found = snapshot(&[gpu, idle, still], &pods);
     let waits = found.ledger.waits();
-    let told: Vec<_> = waits
+    let totals: Vec<_> = waits
         .iter()
         .map(|(key, it)| (key.text(), it.requests, it.slots))
         .collect();
-    assert_eq!(told, [("gpu".to_owned(), 2, 3), ("still".to_owned(), 1, 0)]);
+    assert_eq!(
+        totals,
+        [("gpu".to_owned(), 2, 3), ("still".to_owned(), 1, 0)]
+    );
     let first = waits.values().next().unwrap().since;
     assert_eq!(words::time(first), "2026-11-21T10:02:00Z");
 }
 
 #[test]
 fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
-    let kept = |name, minute, phase| {
+    let pooled = |name, minute, phase| {
         let spec = json!({
             "slots": [{"limit": "gpu", "slots": 1}], "reusable": true, "session": "s", "user": "u",
         });
@@ -215,11 +218,11 @@ fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
     gpu.data["status"]["leases"][0]["kind"] = "Claim".into();
     let gpu = samples::read(&gpu);
     let views = vec![
-        kept("keeps", 1, "Granted"),
-        kept("wants-more", 2, "Pending"),
+        pooled("keeps", 1, "Granted"),
+        pooled("wants-more", 2, "Pending"),
         samples::pod(&waiting("pod", 3, slots("gpu"))).view,
     ];
-    assert!(views.iter().all(claims::decides_order));
+    assert!(views.iter().all(claims::affects_order));
     let found = Snapshot::of(vec![gpu], views, Vec::new(), samples::NOW);
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
     assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);

@@ -4,8 +4,8 @@ use crate::api::key::Key;
 use crate::api::request::{Amount, MAX_WEIGHT, Mention};
 use crate::cli::error::CliError;
 use crate::cli::exit;
-use crate::cli::look::{Named, Scope};
-use crate::cli::run::ask::Ask;
+use crate::cli::look::{Scope, TargetArgs};
+use crate::cli::run::ask::ValidatedRequest;
 use crate::cli::run::backend::Backend;
 use crate::cli::run::signals::Signals;
 use crate::cli::run::{ask, wait, warnings};
@@ -25,7 +25,7 @@ rejected.
 {}", exit::HELP_WITHOUT_COMMAND))]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     /// Number of slots to consume.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_WEIGHT)))]
     slots: u32,
@@ -56,28 +56,30 @@ pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let backend = Backend::open(&arguments.scope, None, warnings::print).await?;
     let target = arguments.named.target(backend.namespace())?;
     if target.kind == LimitKind::Lock {
-        let why = format!("{target} is a lock; only limits can have a rate");
-        return Err(CliError::Usage(why));
+        let message = format!("{target} is a lock; only limits can have a rate");
+        return Err(CliError::Usage(message));
     }
     let key = Key::from_object_name(target.name.as_str());
     let is_own = target.namespace.as_str() == backend.namespace();
-    let ask = Ask {
+    let request = ValidatedRequest {
         mentions: vec![Mention {
             namespace: (!is_own).then(|| target.namespace.to_string()),
-            key: key.map_err(|why| CliError::Usage(why.to_string()))?,
+            key: key.map_err(|message| CliError::Usage(message.to_string()))?,
             amount: Amount::Slots(arguments.slots),
         }],
         timeout: ask::timeout(arguments.timeout.as_deref())?,
         lease: None,
         worker: arguments.worker,
         priority: arguments.priority,
-        holder: ask::purpose("sluice rate-limit"),
+        holder: ask::default_holder("sluice rate-limit"),
         if_missing: arguments.if_missing.into(),
         only_latest: None,
         warnings: Vec::new(),
     };
-    let (taking, quiet) = (backend.take(&ask), arguments.quiet);
-    let taken = wait::shown(taking, &backend, &ask, &mut signals, quiet).await;
+    let (acquiring, quiet) = (backend.take(&request), arguments.quiet);
+    let result = wait::with_progress(acquiring, &backend, &request, &mut signals, quiet).await;
     backend.close().await;
-    taken.map(|()| 0).map_err(|error| error.unless_quiet(quiet))
+    result
+        .map(|()| 0)
+        .map_err(|error| error.unless_quiet(quiet))
 }

@@ -5,12 +5,12 @@ use std::error::Error;
 use crate::api::names;
 
 /// Returns the server's error message, or the reason the server was unreachable.
-pub(super) fn said(error: &kube::Error) -> String {
+pub(super) fn describe(error: &kube::Error) -> String {
     let status = match error {
         kube::Error::Api(status) => status,
         // kube's wrapper adds nothing useful to this error, so report only the cause.
-        kube::Error::Service(cause) => return chain(cause.as_ref()),
-        _ => return chain(error),
+        kube::Error::Service(cause) => return error_chain(cause.as_ref()),
+        _ => return error_chain(error),
     };
     let message = if status.message.is_empty() {
         format!(
@@ -20,7 +20,7 @@ pub(super) fn said(error: &kube::Error) -> String {
     } else {
         status.message.clone()
     };
-    let remedy = match status.code {
+    let hint = match status.code {
         401 => "; log in again, or select another context with --context",
         403 if message.contains("ValidatingAdmissionPolicy") => "",
         403 if !message.contains(names::GROUP) => {
@@ -42,18 +42,18 @@ pub(super) fn said(error: &kube::Error) -> String {
         409 => "; the object was modified concurrently: check it, then run the command again",
         _ => "",
     };
-    format!("{message}{remedy}")
+    format!("{message}{hint}")
 }
 
 /// Formats an error and its sources, skipping duplicates.
-fn chain(error: &dyn Error) -> String {
+fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let said = error.to_string();
-        if !text.contains(&said) {
+        let message = error.to_string();
+        if !text.contains(&message) {
             text.push_str(": ");
-            text.push_str(&said);
+            text.push_str(&message);
         }
         cause = error.source();
     }
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_refusal_says_what_to_do() {
-        for (code, message, remedy) in [
+        for (code, message, hint) in [
             (403, "pods is forbidden", "for this permission"),
             (
                 403,
@@ -91,9 +91,9 @@ mod tests {
             ),
             (409, "the object has been modified", "run the command again"),
         ] {
-            let text = said(&api(code, message));
-            assert!(text.starts_with(message) && text.contains(remedy), "{text}");
+            let text = describe(&api(code, message));
+            assert!(text.starts_with(message) && text.contains(hint), "{text}");
         }
-        assert_eq!(said(&api(500, "")), "the server responded with 500 R");
+        assert_eq!(describe(&api(500, "")), "the server responded with 500 R");
     }
 }

@@ -20,7 +20,7 @@ use crate::api::names;
 use crate::cli::acquire::owner;
 use crate::cli::error::CliError;
 use crate::cli::instead;
-use crate::cli::look::target::{self, anywhere};
+use crate::cli::look::target::{self, qualified_args};
 use crate::cli::look::{ObjectName, Scope, Server, kind, limits, request, rows, words};
 use crate::cli::output;
 use crate::cli::run::warnings;
@@ -79,7 +79,7 @@ pub(super) struct Arguments {
 
 /// The holder to release.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Holder {
+struct ReleaseTarget {
     kind: HolderKind,
     uid: Uid,
     namespace: Name,
@@ -100,12 +100,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         }
         if arguments.claim.is_some() && owner::is_inherited(&name) {
             let name: &str = &name;
-            output::warn(&[format!(
+            output::print_notes(&[format!(
                 "nothing was released: this script only inherited claim {name} from the process that started it; to release it anyway, run `sluice release claim/{name}`"
             )]);
             return Ok(());
         }
-        return claim::give_back(&server, &name, deadline).await;
+        return claim::release(&server, &name, deadline).await;
     }
     let key = arguments.key.as_deref().unwrap_or_default();
     let target = target::parse(key, arguments.lock, &server.namespace)?;
@@ -117,10 +117,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     let object = limits::get(&server, &target).await?;
     let limit = translate::limit(target.kind, object.clone());
-    let said = arguments.holder.as_deref().unwrap_or_default();
-    let holder = find(&limit, &target, said)?;
+    let input = arguments.holder.as_deref().unwrap_or_default();
+    let holder = find(&limit, &target, input)?;
     if !arguments.force {
-        return Err(CliError::Usage(unforced(&server, &target, &holder).await));
+        return Err(CliError::Usage(
+            missing_force_message(&server, &target, &holder).await,
+        ));
     }
     if holder.holds.is_some() {
         record(&server, &target, &object, &holder, reason).await?;
@@ -129,25 +131,25 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         let text = format!(
             "{target}: the slots of {holder} are free; the reason is recorded in a ReleaseRequested event"
         );
-        output::say(&text)?;
+        output::print_line(&text)?;
     } else {
-        output::say(&format!("{target}: {holder} no longer holds any slots"))?;
+        output::print_line(&format!("{target}: {holder} no longer holds any slots"))?;
     }
-    tidy(&server, &target, &limit.uid, &holder).await
+    clean_up_annotation(&server, &target, &limit.uid, &holder).await
 }
 
 impl Arguments {
     /// Returns the name of the caller's own claim, if the arguments request its release.
     fn own_claim(&self) -> Result<Option<ObjectName>, CliError> {
         let key = self.key.as_deref().unwrap_or_default();
-        match request::spelled(key) {
+        match request::parse_name(key) {
             _ if self.holder.is_some() => Ok(None),
-            _ if self.claim.is_some() => self.claim.as_deref().map(named).transpose(),
-            _ if key.is_empty() || key.ends_with('/') => named("").map(Some),
-            Some((Some(HolderKind::Claim), name)) => named(name).map(Some),
+            _ if self.claim.is_some() => self.claim.as_deref().map(parse_claim_name).transpose(),
+            _ if key.is_empty() || key.ends_with('/') => parse_claim_name("").map(Some),
+            Some((Some(HolderKind::Claim), name)) => parse_claim_name(name).map(Some),
             _ if self.lock || key.contains('/') => {
                 let target = target::parse(key, self.lock, "")?;
-                Err(CliError::Usage(instead::free(&target)))
+                Err(CliError::Usage(instead::release_hint(&target)))
             }
             _ => Err(CliError::Usage(format!(
                 "{key}: to release your own claim, run `sluice release claim/{key}`; to force-release a holder, add --holder, --reason and --force"
@@ -157,13 +159,13 @@ impl Arguments {
 }
 
 /// Parses a claim name, with or without the kind prefix.
-fn named(said: &str) -> Result<ObjectName, CliError> {
-    let name = request::spelled(said).map_or(said, |(_, name)| name);
+fn parse_claim_name(input: &str) -> Result<ObjectName, CliError> {
+    let name = request::parse_name(input).map_or(input, |(_, name)| name);
     let name = name.parse::<ObjectName>();
-    name.map_err(|why| CliError::Usage(format!("invalid claim name {said:?}: {why}")))
+    name.map_err(|reason| CliError::Usage(format!("invalid claim name {input:?}: {reason}")))
 }
 
-impl std::fmt::Display for Holder {
+impl std::fmt::Display for ReleaseTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.name.as_str() {
             "" => write!(f, "uid {}", self.uid),
@@ -176,12 +178,12 @@ impl std::fmt::Display for Holder {
 }
 
 /// Finds a holder by name or uid.
-fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, CliError> {
-    let (kind, name) = match request::spelled(said) {
+fn find(limit: &LimitObject, target: &LimitKey, input: &str) -> Result<ReleaseTarget, CliError> {
+    let (kind, name) = match request::parse_name(input) {
         Some((Some(kind), name)) => (Some(kind), name),
-        _ => (None, said),
+        _ => (None, input),
     };
-    let found: Vec<Holder> = rows::entries(limit)
+    let found: Vec<ReleaseTarget> = rows::entries(limit)
         .map(|(lease, _)| lease)
         .filter(|lease| {
             let (uid, lease_name) = (lease.uid.as_str(), lease.name.as_str());
@@ -193,7 +195,7 @@ fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, Cl
         .collect();
     match found.as_slice() {
         [one] => Ok(one.clone()),
-        [] if limit.released.iter().any(|uid| uid.as_str() == name) => Ok(Holder {
+        [] if limit.released.iter().any(|uid| uid.as_str() == name) => Ok(ReleaseTarget {
             kind: HolderKind::Pod,
             uid: name.into(),
             namespace: "".into(),
@@ -201,11 +203,11 @@ fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, Cl
             holds: None,
         }),
         [] => Err(CliError::Missing(format!(
-            "{said} is not a holder of {target}; use `sluice holders {}` to list the holders",
-            anywhere(target)
+            "{input} is not a holder of {target}; use `sluice holders {}` to list the holders",
+            qualified_args(target)
         ))),
         several => Err(CliError::Usage(format!(
-            "several holders of {target} are named {said}: {}; specify one by uid",
+            "several holders of {target} are named {input}: {}; specify one by uid",
             several
                 .iter()
                 .map(ToString::to_string)
@@ -215,12 +217,12 @@ fn find(limit: &LimitObject, target: &LimitKey, said: &str) -> Result<Holder, Cl
     }
 }
 
-fn holder(lease: &Lease) -> Holder {
+fn holder(lease: &Lease) -> ReleaseTarget {
     let what = match lease.amount {
         Amount::Slots(slots) | Amount::Rate(slots) => words::counted(slots, "slot"),
         mode => format!("the lock ({})", words::amount(mode)),
     };
-    Holder {
+    ReleaseTarget {
         kind: lease.kind,
         uid: lease.uid.clone(),
         namespace: lease.namespace.clone(),
@@ -229,11 +231,15 @@ fn holder(lease: &Lease) -> Holder {
     }
 }
 
-async fn unforced(server: &Server, target: &LimitKey, holder: &Holder) -> String {
-    let place = (holder.namespace.clone(), holder.name.clone());
-    let places = [(holder.uid.clone(), place)].into();
-    let facts = request::facts(&server.client, holder.kind, &places).await;
-    let phase = match facts.get(&holder.uid) {
+async fn missing_force_message(
+    server: &Server,
+    target: &LimitKey,
+    holder: &ReleaseTarget,
+) -> String {
+    let key = (holder.namespace.clone(), holder.name.clone());
+    let keys = [(holder.uid.clone(), key)].into();
+    let holders = request::lookup(&server.client, holder.kind, &keys).await;
+    let phase = match holders.get(&holder.uid) {
         Some(Some(read)) => read.phase.as_str(),
         Some(None) => "Gone",
         None => "unknown",
@@ -244,13 +250,13 @@ async fn unforced(server: &Server, target: &LimitKey, holder: &Holder) -> String
     )
 }
 
-fn same(target: &LimitKey, uid: &Uid, object: &DynamicObject) -> Result<(), CliError> {
+fn ensure_same_limit(target: &LimitKey, uid: &Uid, object: &DynamicObject) -> Result<(), CliError> {
     if object.metadata.uid.as_deref() == Some(uid.as_str()) {
         return Ok(());
     }
     Err(CliError::Unfinished(format!(
         "{target} was deleted and recreated during the release; check `sluice holders {}` before you continue",
-        anywhere(target)
+        qualified_args(target)
     )))
 }
 
@@ -259,12 +265,12 @@ async fn wait(
     server: &Server,
     target: &LimitKey,
     limit_uid: &Uid,
-    holder: &Holder,
+    holder: &ReleaseTarget,
     deadline: Instant,
 ) -> Result<(), CliError> {
-    let free = until::seen(deadline, async || {
+    let free = until::poll_until(deadline, async || {
         let object = limits::get(server, target).await?;
-        same(target, limit_uid, &object)?;
+        ensure_same_limit(target, limit_uid, &object)?;
         let limit = translate::limit(target.kind, object);
         let holds = rows::entries(&limit).any(|(lease, _)| lease.uid == holder.uid);
         Ok::<_, CliError>((!holds).then_some(()))
@@ -281,31 +287,31 @@ async fn wait(
 }
 
 /// Removes the uid from the annotation, unless the holder could then be recounted.
-async fn tidy(
+async fn clean_up_annotation(
     server: &Server,
     target: &LimitKey,
     limit_uid: &Uid,
-    holder: &Holder,
+    holder: &ReleaseTarget,
 ) -> Result<(), CliError> {
-    let why = match holder.name.as_str() {
+    let reason = match holder.name.as_str() {
         "" => None,
         name => {
             let api = request::api(&server.client, holder.kind, Some(holder.namespace.as_str()));
             match api.get_opt(name).await {
                 Err(_) => Some("could not be read"),
                 Ok(found) => found
-                    .is_some_and(|it| counts(holder.kind, &it, &holder.uid))
+                    .is_some_and(|it| may_be_recounted(holder.kind, &it, &holder.uid))
                     .then_some("has not terminated"),
             }
         }
     };
-    let Some(why) = why else {
+    let Some(reason) = reason else {
         return annotate(server, target, limit_uid, &holder.uid, false).await;
     };
-    output::say(&format!(
-        "the {word} {why}. Its uid stays in the {} annotation, where it is harmless, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
+    output::print_line(&format!(
+        "the {word} {reason}. Its uid stays in the {} annotation, where it is harmless, so that the {word} is not counted again. Once the {word} has terminated, you can remove the uid with `sluice release {} --holder {} --force --reason …`",
         names::RELEASE,
-        anywhere(target),
+        qualified_args(target),
         holder.uid,
         word = holder.kind.word()
     ))
@@ -313,7 +319,7 @@ async fn tidy(
 
 /// Returns `true` if a controller could recount `object`: it has this uid, and its termination is
 /// unconfirmed by the controller's rules. An unparsable object is assumed to be recountable.
-fn counts(kind: HolderKind, object: &DynamicObject, uid: &Uid) -> bool {
+fn may_be_recounted(kind: HolderKind, object: &DynamicObject, uid: &Uid) -> bool {
     request::read(kind, object).map_or(true, |read| {
         read.view.uid == *uid && read.view.end() != End::Confirmed
     })
@@ -331,8 +337,8 @@ mod tests {
         let target = target::parse("gpu", false, "team").unwrap();
         let object = samples::limit("gpu", json!({"slots": 9}), &[("a", 1), ("b", 2)]);
         let limit = samples::read(&object);
-        for said in ["b", "pod/b", "team/b", "uid-b"] {
-            let found = find(&limit, &target, said).unwrap();
+        for input in ["b", "pod/b", "team/b", "uid-b"] {
+            let found = find(&limit, &target, input).unwrap();
             assert_eq!(found.to_string(), "pod team/b (uid-b)");
             assert!(found.holds.unwrap().starts_with("2 slots since 2026-"));
         }
@@ -372,7 +378,7 @@ mod tests {
         let proven =
             json!({"phase": "Succeeded", "containerStatuses": [{"name": "c", "state": over}]});
         let unproven = json!({"phase": "Failed"});
-        let is = |object: &DynamicObject| counts(HolderKind::Pod, object, &uid);
+        let is = |object: &DynamicObject| may_be_recounted(HolderKind::Pod, object, &uid);
         assert!(is(&pod(json!({"phase": "Running"}), Some("n"))));
         assert!(is(&pod(unproven.clone(), Some("n"))));
         assert!(!is(&pod(proven, Some("n"))));
@@ -383,14 +389,14 @@ mod tests {
             Some(serde_json::from_value(json!("2026-11-21T10:05:00Z")).unwrap());
         assert!(!is(&leaving));
         let other: Uid = "uid-b".into();
-        assert!(!counts(
+        assert!(!may_be_recounted(
             HolderKind::Pod,
             &pod(json!({"phase": "Running"}), None),
             &other
         ));
 
         let claim = |status| samples::claim("a", 1, json!({"slots": [{"limit": "gpu"}]}), status);
-        let is = |status| counts(HolderKind::Claim, &claim(status), &uid);
+        let is = |status| may_be_recounted(HolderKind::Claim, &claim(status), &uid);
         assert!(is(json!({"phase": "Granted"})));
         assert!(is(
             json!({"phase": "Revoked", "reason": "ReleasedByOperator"})

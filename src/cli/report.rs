@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::api::duration::parse_duration;
 use crate::api::names;
 use crate::cli::error::CliError;
-use crate::cli::look::{Named, Scope, Server, limits};
+use crate::cli::look::{Scope, Server, TargetArgs, limits};
 use crate::cli::output;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, Units};
@@ -24,9 +24,9 @@ mod script;
 mod uses;
 
 /// Interval at which an unchanged count is rewritten, so that the report does not appear stale.
-const WRITE_EVERY: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum value of `--every`.
-const COUNT_EVERY_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Arguments of `sluice report`.
 #[derive(Debug, clap::Args)]
@@ -41,7 +41,7 @@ Examples:
 Exit code: 0 on success, 1 if nothing was reported, 2 for invalid arguments.")]
 pub(super) struct Arguments {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     /// Interval between reports, such as 30s. If omitted, report once and exit.
     #[arg(long, value_name = "TIME")]
     every: Option<String>,
@@ -65,37 +65,37 @@ struct Count {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let every = arguments.every.as_deref().map(pause).transpose()?;
+    let every = arguments.every.as_deref().map(parse_interval).transpose()?;
     let (server, target) = arguments.named.open(&arguments.scope).await?;
-    let mut said = report(&server, &target, &arguments.command).await?;
-    tell(&target, said)?;
+    let mut last = report(&server, &target, &arguments.command).await?;
+    print_count(&target, last)?;
     let Some(every) = every else { return Ok(()) };
     loop {
         tokio::time::sleep(every).await;
         match report(&server, &target, &arguments.command).await {
-            Ok(count) if count != said => {
-                tell(&target, count)?;
-                said = count;
+            Ok(count) if count != last => {
+                print_count(&target, count)?;
+                last = count;
             }
             Ok(_) => {}
-            Err(error) => output::tell(format_args!(
+            Err(error) => output::print_stderr(format_args!(
                 "{error}; the last report for {target} remains in effect"
             )),
         }
     }
 }
 
-fn pause(text: &str) -> Result<Duration, CliError> {
-    let wrong = |why: String| CliError::Usage(format!("--every {text}: {why}"));
-    let every = parse_duration(text).map_err(|why| wrong(why.to_string()))?;
-    if every < COUNT_EVERY_MIN {
-        return Err(wrong("the minimum interval is 1s".to_owned()));
+fn parse_interval(text: &str) -> Result<Duration, CliError> {
+    let invalid = |reason: String| CliError::Usage(format!("--every {text}: {reason}"));
+    let every = parse_duration(text).map_err(|reason| invalid(reason.to_string()))?;
+    if every < INTERVAL_MIN {
+        return Err(invalid("the minimum interval is 1s".to_owned()));
     }
     Ok(every)
 }
 
-fn tell(target: &LimitKey, count: Count) -> Result<(), CliError> {
-    output::say(&format!(
+fn print_count(target: &LimitKey, count: Count) -> Result<(), CliError> {
+    output::print_line(&format!(
         "{target}: {} used outside Sluice, {} by holders",
         count.outside, count.by_holders
     ))
@@ -108,7 +108,7 @@ async fn report(
     command: &[OsString],
 ) -> Result<Count, CliError> {
     let object = limits::get(server, target).await?;
-    may_have_outside(target, &object)?;
+    ensure_reportable(target, &object)?;
     let counted_at = Timestamp::now();
     let uses = script::run(command).await?;
     // Read the holders after the script has run, since its output may include a pod that started in
@@ -117,7 +117,7 @@ async fn report(
     let holders = holders::read(server, &translate::limit(target.kind, object.clone())).await?;
     let all = uses.iter().map(|it| it.number);
     let all = all.fold(0, Units::saturating_add);
-    let by_holders = uses::of_holders(&uses, &holders);
+    let by_holders = uses::used_by_holders(&uses, &holders);
     let outside = all.saturating_sub(by_holders);
     if is_due(&object, outside, counted_at) {
         write(server, target, &object, outside, counted_at).await?;
@@ -129,8 +129,8 @@ async fn report(
 }
 
 /// Fails if `target` has no slots that could be used externally.
-fn may_have_outside(target: &LimitKey, object: &DynamicObject) -> Result<(), CliError> {
-    let why = if target.kind == LimitKind::Lock {
+fn ensure_reportable(target: &LimitKey, object: &DynamicObject) -> Result<(), CliError> {
+    let reason = if target.kind == LimitKind::Lock {
         "is a lock, and locks have no slots"
     } else if limits::is_family(object) {
         "is a per-worker limit; specify a worker, such as build:worker-1"
@@ -139,19 +139,19 @@ fn may_have_outside(target: &LimitKey, object: &DynamicObject) -> Result<(), Cli
     } else {
         return Ok(());
     };
-    Err(CliError::Usage(format!("{target} {why}")))
+    Err(CliError::Usage(format!("{target} {reason}")))
 }
 
 /// Returns `true` if the annotation is missing, stale or has a different count. Commands such as
 /// `kubectl replace` drop the annotation.
 fn is_due(object: &DynamicObject, outside: Units, now: Timestamp) -> bool {
     let annotations = object.metadata.annotations.as_ref();
-    let shown = annotations.and_then(|it| it.get(names::OUTSIDE)?.split_once(' '));
-    let Some((number, at)) = shown else {
+    let current = annotations.and_then(|it| it.get(names::OUTSIDE)?.split_once(' '));
+    let Some((number, at)) = current else {
         return true;
     };
     let age = at.parse().map(|at: Timestamp| now.duration_since(at));
-    let is_fresh = age.is_ok_and(|age| age.unsigned_abs() < WRITE_EVERY);
+    let is_fresh = age.is_ok_and(|age| age.unsigned_abs() < REFRESH_INTERVAL);
     number != outside.to_string() || !is_fresh
 }
 
@@ -173,7 +173,7 @@ async fn write(
 mod tests {
     use super::*;
 
-    fn shown(annotation: Option<&str>) -> DynamicObject {
+    fn limit_with_annotation(annotation: Option<&str>) -> DynamicObject {
         let value = json!({"metadata": {"annotations": annotation.map(|it| json!({(names::OUTSIDE): it}))}});
         serde_json::from_value(value).unwrap()
     }
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn a_number_is_written_when_it_has_changed_or_is_old_or_was_dropped() {
         let now: Timestamp = "2026-12-23T19:30:30Z".parse().unwrap();
-        let due = |annotation| is_due(&shown(annotation), 18, now);
+        let due = |annotation| is_due(&limit_with_annotation(annotation), 18, now);
         assert!(!due(Some("18 2026-12-23T19:30:00Z")));
         assert!(due(Some("17 2026-12-23T19:30:00Z")));
         assert!(due(Some("18 2026-12-23T19:29:00Z")));
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn the_pause_between_two_counts_has_a_minimum() {
-        assert_eq!(pause("30s").unwrap(), Duration::from_secs(30));
+        assert_eq!(parse_interval("30s").unwrap(), Duration::from_secs(30));
         for text in ["0s", "0", "soon"] {
-            assert!(pause(text).unwrap_err().to_string().contains(text));
+            assert!(parse_interval(text).unwrap_err().to_string().contains(text));
         }
     }
 }

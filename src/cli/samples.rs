@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::cli::live::past::Past;
-use crate::cli::live::picture::Picture;
-use crate::cli::look::request::RequestRead;
+use crate::cli::live::past::History;
+use crate::cli::live::picture::LiveSnapshot;
+use crate::cli::look::request::RequestInfo;
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::{kind, pods};
 use crate::controller::translate;
@@ -30,9 +30,9 @@ pub(in crate::cli) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) ->
     object("Lock", name, spec, leases.collect())
 }
 
-fn lease(holder: &str, token: u32, what: &str, amount: Value) -> Value {
+fn lease(holder: &str, token: u32, field: &str, amount: Value) -> Value {
     json!({
-        "uid": format!("uid-{holder}"), "kind": "Pod", "name": holder, (what): amount, "token": token, "attempt": 0,
+        "uid": format!("uid-{holder}"), "kind": "Pod", "name": holder, (field): amount, "token": token, "attempt": 0,
         "grantedAt": "2026-11-21T10:00:00Z",
     })
 }
@@ -84,18 +84,18 @@ pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value)
 
 /// Parses a limit or lock as the controller does.
 pub(in crate::cli) fn read(object: &DynamicObject) -> LimitObject {
-    let kind = kind::spelled(&object.types.as_ref().unwrap().kind).unwrap();
+    let kind = kind::parse(&object.types.as_ref().unwrap().kind).unwrap();
     translate::limit(kind, object.clone())
 }
 
-pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestRead {
+pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestInfo {
     pods::read(object, None).unwrap()
 }
 
 /// Builds the snapshot that a command would read for these limits, locks and pods.
 pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
     let found = objects.iter().map(read);
-    let reads: Vec<Arc<RequestRead>> = waiting.iter().map(|it| Arc::new(pod(it))).collect();
+    let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(|it| Arc::new(pod(it))).collect();
     let views = reads.iter().map(|it| it.view.clone());
     let snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
     let by_uid = reads.into_iter().map(|it| (it.view.uid.clone(), it));
@@ -106,6 +106,9 @@ pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObje
 }
 
 /// Builds the live snapshot for these limits, locks and pods.
-pub(in crate::cli) fn picture(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Picture {
-    Picture::new(snapshot(objects, waiting), Past::default())
+pub(in crate::cli) fn live_snapshot(
+    objects: &[DynamicObject],
+    waiting: &[DynamicObject],
+) -> LiveSnapshot {
+    LiveSnapshot::new(snapshot(objects, waiting), History::default())
 }

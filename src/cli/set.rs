@@ -5,7 +5,7 @@ use kube::api::DynamicObject;
 use serde_json::json;
 
 use crate::cli::error::CliError;
-use crate::cli::look::{Named, Scope, Server, limits, owned, rows, words};
+use crate::cli::look::{Scope, Server, TargetArgs, limits, owned, rows, words};
 use crate::cli::output;
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind};
@@ -17,13 +17,13 @@ const SLOTS_MAX: i32 = 1_000_000;
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(subcommand)]
-    what: What,
+    what: SetCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum What {
+enum SetCommand {
     /// Set the number of slots of a limit.
-    Slots(Slots),
+    Slots(SetSlotsArgs),
 }
 
 /// Arguments of `sluice set slots`.
@@ -33,18 +33,18 @@ Examples:
   sluice set slots matlab 8
   sluice set slots build:worker-1 4    # one worker of a per-worker limit
   sluice set slots matlab 0 -n team    # stop granting; holders keep their slots")]
-struct Slots {
+struct SetSlotsArgs {
     #[command(flatten)]
-    named: Named,
+    named: TargetArgs,
     /// New number of slots.
-    #[arg(value_name = "N", allow_negative_numbers = true, value_parser = whole)]
+    #[arg(value_name = "N", allow_negative_numbers = true, value_parser = parse_slots)]
     slots: i32,
     #[command(flatten)]
     scope: Scope,
 }
 
 /// Parses the new slot count. A sign is rejected, because `+5` could mean five more.
-fn whole(text: &str) -> Result<i32, String> {
+fn parse_slots(text: &str) -> Result<i32, String> {
     let number = text.parse().ok().filter(|it| (0..=SLOTS_MAX).contains(it));
     if text.starts_with(['+', '-']) {
         return Err("expected the new total number of slots, without a sign".to_owned());
@@ -53,7 +53,7 @@ fn whole(text: &str) -> Result<i32, String> {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let What::Slots(arguments) = arguments.what;
+    let SetCommand::Slots(arguments) = arguments.what;
     let (server, target) = arguments.named.open(&arguments.scope).await?;
     if target.kind == LimitKind::Lock {
         return Err(CliError::Usage(format!(
@@ -70,7 +70,7 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
         let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
         limits::merge(server, &family.target, &family.object, patch).await?;
         let slots = counted(slots);
-        return output::say(&format!(
+        return output::print_line(&format!(
             "worker {worker} of {} now has {slots} (spec.perWorker.overrides)",
             family.target
         ));
@@ -81,11 +81,16 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
     let before = object.data["spec"]["slots"].as_i64();
     let patch = json!({"spec": {"slots": slots}});
     let changed = limits::merge(server, target, &object, patch).await?;
-    output::say(&said(target, &changed, before, slots))
+    output::print_line(&describe_change(target, &changed, before, slots))
 }
 
 /// Describes the new slot count and its effect on current holders.
-fn said(target: &LimitKey, changed: &DynamicObject, before: Option<i64>, slots: i32) -> String {
+fn describe_change(
+    target: &LimitKey,
+    changed: &DynamicObject,
+    before: Option<i64>,
+    slots: i32,
+) -> String {
     let held = rows::held(&translate::limit(target.kind, changed.clone()));
     let was = before.map_or_else(String::new, |before| format!(" (was {before})"));
     let mut text = format!("{target} now has {}{was}", counted(slots));
@@ -112,15 +117,15 @@ mod tests {
 
     #[test]
     fn a_number_with_a_sign_is_refused() {
-        assert_eq!(whole("5"), Ok(5));
-        for (text, why) in [
+        assert_eq!(parse_slots("5"), Ok(5));
+        for (text, expected) in [
             ("+5", "a sign"),
             ("-1", "a sign"),
             ("1000001", "0 to"),
             ("a", "0 to"),
         ] {
-            let said = whole(text).unwrap_err();
-            assert!(said.contains(why), "{said}");
+            let message = parse_slots(text).unwrap_err();
+            assert!(message.contains(expected), "{message}");
         }
     }
 
@@ -129,12 +134,12 @@ mod tests {
         let target = target::parse("gpu", false, "team").unwrap();
         let object = samples::limit("gpu", json!({"slots": 2}), &[("a", 1), ("b", 2)]);
         assert_eq!(
-            said(&target, &object, Some(5), 2),
+            describe_change(&target, &object, Some(5), 2),
             "limit team/gpu now has 2 slots (was 5); usage is 3, so no new requests are granted until it fits the limit"
         );
         let object = samples::limit("gpu", json!({"slots": 8}), &[("a", 1)]);
         assert_eq!(
-            said(&target, &object, Some(2), 8),
+            describe_change(&target, &object, Some(2), 8),
             "limit team/gpu now has 8 slots (was 2)"
         );
     }

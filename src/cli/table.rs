@@ -43,7 +43,7 @@ impl Cell {
 
 /// Wraps `text` in the escape sequences for `tone`. They are stripped when the output is not a
 /// terminal.
-pub(super) fn painted(text: &str, tone: Tone) -> String {
+pub(super) fn styled(text: &str, tone: Tone) -> String {
     let style = match tone {
         Tone::Plain => return text.to_owned(),
         Tone::Good => Style::new().fg_color(Some(AnsiColor::Green.into())),
@@ -55,15 +55,15 @@ pub(super) fn painted(text: &str, tone: Tone) -> String {
 }
 
 /// Truncates `text` to `columns` columns, marking the cut with `…`.
-pub(super) fn fitted(text: &str, columns: usize) -> String {
+pub(super) fn truncate(text: &str, columns: usize) -> String {
     let text = printable(text);
     if text.width() <= columns {
         return text;
     }
-    let mut room = columns.saturating_sub(1);
+    let mut remaining = columns.saturating_sub(1);
     let fits = |it: &char| {
-        let left = room.checked_sub(it.width().unwrap_or(0));
-        room = left.unwrap_or(room);
+        let left = remaining.checked_sub(it.width().unwrap_or(0));
+        remaining = left.unwrap_or(remaining);
         left.is_some()
     };
     let mut line: String = text.chars().take_while(fits).collect();
@@ -74,19 +74,19 @@ pub(super) fn fitted(text: &str, columns: usize) -> String {
 /// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
 /// characters and bidirectional formatting characters.
 pub(super) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     for character in text.chars() {
-        match is_obeyed(character) || is_invisible(character) {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+        match is_control(character) || is_invisible(character) {
+            true => output.extend(character.escape_default()),
+            false => output.push(character),
         }
     }
-    shown
+    output
 }
 
 /// Returns `true` for characters that a terminal interprets: control characters, line and paragraph
 /// separators, and bidirectional formatting characters.
-fn is_obeyed(character: char) -> bool {
+fn is_control(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -116,10 +116,10 @@ impl Table {
     }
 
     /// Removes `column` unless `keep` is set.
-    pub(super) fn keep_if(&mut self, says_something: bool, column: &str) {
+    pub(super) fn keep_if(&mut self, keep: bool, column: &str) {
         let mut heading = self.lines.iter().flatten();
         let at = heading.position(|it| it.text == column);
-        let Some(at) = at.filter(|_| !says_something) else {
+        let Some(at) = at.filter(|_| !keep) else {
             return;
         };
         for line in self.lines.iter_mut().filter(|it| at < it.len()) {
@@ -139,12 +139,12 @@ impl Table {
         let mut out = String::new();
         for line in &self.lines {
             let last = line.iter().rposition(|cell| !cell.text.is_empty());
-            let shown = line.iter().take(last.map_or(0, |at| at.saturating_add(1)));
-            for (at, (cell, width)) in shown.zip(&widths).enumerate() {
-                out.push_str(&painted(&cell.text, cell.tone));
+            let output = line.iter().take(last.map_or(0, |at| at.saturating_add(1)));
+            for (at, (cell, width)) in output.zip(&widths).enumerate() {
+                out.push_str(&styled(&cell.text, cell.tone));
                 if Some(at) != last {
-                    let short = width.saturating_sub(cell.text.width());
-                    out.push_str(&" ".repeat(short.saturating_add(GAP)));
+                    let padding = width.saturating_sub(cell.text.width());
+                    out.push_str(&" ".repeat(padding.saturating_add(GAP)));
                 }
             }
             out.push('\n');
@@ -186,7 +186,7 @@ mod tests {
             ("ab", 1, "…"),
             ("ab", 0, ""),
         ] {
-            assert_eq!(fitted(text, columns), line);
+            assert_eq!(truncate(text, columns), line);
             assert!(line.width() <= columns, "{line}");
         }
     }

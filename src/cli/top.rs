@@ -14,18 +14,18 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cli::error::CliError;
-use crate::cli::live::closer::Closer;
-use crate::cli::live::picture::Pictures;
+use crate::cli::live::closer::DetailLoader;
+use crate::cli::live::picture::SnapshotPublisher;
 use crate::cli::live::views::view;
 use crate::cli::live::watches::Live;
 use crate::cli::look::Scope;
 use crate::cli::output;
-use screen::{Key, Screen};
+use screen::{KeyAction, Screen};
 
 /// The capacity of the key event channel.
 const KEYS_MAX: usize = 16;
 /// How often the input thread checks whether it should exit.
-const LISTEN: Duration = Duration::from_millis(100);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of `sluice top`.
 #[derive(Debug, clap::Args)]
@@ -56,77 +56,77 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
         false => Some("TERM indicates that this terminal does not support escape sequences"),
         true => None,
     };
-    if let Some(why) = unusable {
-        return Err(CliError::Terminal(io::Error::other(why)));
+    if let Some(reason) = unusable {
+        return Err(CliError::Terminal(io::Error::other(reason)));
     }
     // Connect before entering raw mode, so that errors print normally.
-    let live = Live::begin(&arguments.scope, arguments.max_priority).await?;
-    let asked = (!arguments.all_namespaces).then_some(&*live.namespace);
-    let namespace = live.shown(asked);
+    let live = Live::start(&arguments.scope, arguments.max_priority).await?;
+    let requested = (!arguments.all_namespaces).then_some(&*live.namespace);
+    let namespace = live.view_namespace(requested);
     let live = Arc::new(live);
-    let pictures = Pictures::of(Arc::clone(&live));
+    let snapshots = SnapshotPublisher::spawn(Arc::clone(&live));
     let mut terminal = ratatui::try_init().map_err(CliError::Terminal)?;
-    let every = Duration::from_secs(u64::from(arguments.interval));
-    let done = show(
+    let interval = Duration::from_secs(u64::from(arguments.interval));
+    let result = event_loop(
         &mut terminal,
         Screen::new(namespace),
-        (&pictures, Closer::new(live)),
-        every,
+        (&snapshots, DetailLoader::new(live)),
+        interval,
     )
     .await;
     ratatui::restore();
-    done
+    result
 }
 
-async fn show(
+async fn event_loop(
     terminal: &mut DefaultTerminal,
     mut screen: Screen,
-    (pictures, mut closer): (&Pictures, Closer),
-    every: Duration,
+    (snapshots, mut details): (&SnapshotPublisher, DetailLoader),
+    interval: Duration,
 ) -> Result<(), CliError> {
-    let (heard, mut keys) = mpsc::channel(KEYS_MAX);
+    let (sender, mut keys) = mpsc::channel(KEYS_MAX);
     // Reading keys blocks, so it needs a thread. The thread exits when the receiver is dropped.
-    std::thread::spawn(move || listen(&heard));
-    let mut pictures = pictures.look();
+    std::thread::spawn(move || read_keys(&sender));
+    let mut snapshots = snapshots.subscribe();
     let mut next = Instant::now();
     loop {
         terminal
             .draw(|frame| screen.draw(frame))
             .map_err(CliError::Terminal)?;
-        let picture = async {
+        let snapshot = async {
             sleep_until(next).await;
-            pictures.changed().await
+            snapshots.changed().await
         };
         tokio::select! {
             biased;
             key = keys.recv() => match key.map(|key| screen.press(key)) {
-                Some(Key::Ends) | None => return Ok(()),
-                Some(Key::Changes) => {}
-                Some(Key::Nothing) => continue,
+                Some(KeyAction::Quit) | None => return Ok(()),
+                Some(KeyAction::Refresh) => {}
+                Some(KeyAction::Ignore) => continue,
             },
-            changed = picture => match changed {
-                Ok(()) => next = Instant::now() + every,
+            changed = snapshot => match changed {
+                Ok(()) => next = Instant::now() + interval,
                 Err(_) => return Ok(()),
             },
         }
-        if let Some(picture) = &*pictures.borrow_and_update() {
-            closer.look(screen.asked(), picture);
-            let shown = view(picture, screen.asked(), screen.namespace());
-            let warnings = picture.warnings(screen.namespace());
-            screen.show(
-                shown,
-                picture.snapshot.now,
+        if let Some(snapshot) = &*snapshots.borrow_and_update() {
+            details.load(screen.route(), snapshot);
+            let current = view(snapshot, screen.route(), screen.namespace());
+            let warnings = snapshot.warnings(screen.namespace());
+            screen.set_view(
+                current,
+                snapshot.cluster.now,
                 warnings,
-                &picture.snapshot.rights.notes,
+                &snapshot.cluster.visibility.notes,
             );
         }
     }
 }
 
 /// Forwards key presses. A terminal resize is sent as a null key, to trigger a redraw.
-fn listen(heard: &mpsc::Sender<KeyEvent>) {
-    while !heard.is_closed() {
-        let event = match event::poll(LISTEN) {
+fn read_keys(sender: &mpsc::Sender<KeyEvent>) {
+    while !sender.is_closed() {
+        let event = match event::poll(KEY_POLL_INTERVAL) {
             Ok(true) => event::read(),
             Ok(false) => continue,
             Err(error) => Err(error),
@@ -137,7 +137,7 @@ fn listen(heard: &mpsc::Sender<KeyEvent>) {
             Ok(_) => continue,
             Err(_) => return,
         };
-        if heard.blocking_send(key).is_err() {
+        if sender.blocking_send(key).is_err() {
             return;
         }
     }

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 use crate::cli::error::CliError;
-use crate::cli::live::picture::Pictures;
+use crate::cli::live::picture::SnapshotPublisher;
 use crate::cli::live::watches::Live;
 use crate::cli::look::Scope;
 use crate::cli::output;
-use serve::Site;
+use serve::UiServer;
 
 /// Arguments of `sluice ui`.
 #[derive(Debug, clap::Args)]
@@ -48,24 +48,24 @@ pub(super) struct Arguments {
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let port = arguments.port;
     let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
-    let unbound = |source| CliError::Port { port, source };
-    let listener = bound.map_err(unbound)?;
-    let address = listener.local_addr().map_err(unbound)?;
-    let live = Arc::new(Live::begin(&arguments.scope, arguments.max_priority).await?);
-    let namespace = live.shown(arguments.scope.named());
+    let bind_error = |source| CliError::Port { port, source };
+    let listener = bound.map_err(bind_error)?;
+    let address = listener.local_addr().map_err(bind_error)?;
+    let live = Arc::new(Live::start(&arguments.scope, arguments.max_priority).await?);
+    let namespace = live.view_namespace(arguments.scope.explicit_namespace());
     let token = token()?;
-    output::say(&format!("http://{address}/#token={token}"))?;
-    output::warn(&[
+    output::print_line(&format!("http://{address}/#token={token}"))?;
+    output::print_notes(&[
         "open this link in your browser. Do not share it; it is valid until this command exits (Ctrl+C)"
             .to_owned(),
     ]);
-    let site = Site {
-        pictures: Pictures::of(Arc::clone(&live)),
+    let server = UiServer {
+        snapshots: SnapshotPublisher::spawn(Arc::clone(&live)),
         live,
         token,
         namespace,
     };
-    site.serve(listener).await;
+    server.serve(listener).await;
     Ok(())
 }
 

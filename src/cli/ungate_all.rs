@@ -23,16 +23,16 @@ use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::look::words::counted;
 use crate::cli::look::{Connection, Namespace, ObjectName, namespaces_exist};
-use crate::cli::objects::{list_all, patch_json, place};
+use crate::cli::objects::{list_all, namespaced_name, patch_json};
 use crate::cli::output;
 use crate::cli::refusal;
 
 /// Maximum number of passes over all pods. A gate that survives them all is protected by a policy.
 const ROUNDS_MAX: u32 = 60;
 /// Maximum number of failed objects to report individually. The final error gives the total.
-const TOLD_MAX: usize = 20;
+const REPORTED_MAX: usize = 20;
 /// Delay between passes.
-const PAUSE: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long API servers may keep applying a policy after its binding is deleted; each server
 /// refreshes once per second. A pod gated during this window would wait indefinitely.
 const POLICY_LAG: Duration = Duration::from_secs(3);
@@ -70,62 +70,67 @@ pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let pods = apis(&client, &arguments.namespaces);
     let jobs = apis(&client, &arguments.namespaces);
     if let Some(at_most) = arguments.at_most {
-        refuse_more_than(at_most, &pods, &jobs).await?;
+        ensure_at_most(at_most, &pods, &jobs).await?;
     }
     bindings::remove(&client, &arguments.remove_admission_binding).await?;
     let policies_may_act_until = match arguments.remove_admission_binding.as_slice() {
         [] => Instant::now(),
         _ => Instant::now() + POLICY_LAG,
     };
-    let (mut freed, mut resumed) = (0_usize, 0_usize);
-    let mut left = BTreeMap::new();
-    let mut told = BTreeSet::new();
+    let (mut ungated, mut resumed) = (0_usize, 0_usize);
+    let mut failed = BTreeMap::new();
+    let mut reported = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
-        left.clear();
-        let mut note = |kind: &str, it: String, error| {
-            left.insert(format!("{kind} {it}"), refusal::said(&error));
+        failed.clear();
+        let mut record_failure = |kind: &str, it: String, error| {
+            failed.insert(format!("{kind} {it}"), refusal::describe(&error));
         };
         for job in jobs::waiting(&jobs).await? {
             match jobs::resume(&client, &job).await {
                 Ok(()) => resumed += 1,
-                Err(error) => note("job", place(&job), error),
+                Err(error) => record_failure("job", namespaced_name(&job), error),
             }
         }
-        for pod in ours(&pods).await? {
-            match free(&client, &pod).await {
-                Ok(()) => freed += 1,
-                Err(error) => note("pod", place(&pod), error),
+        for pod in list_gated_pods(&pods).await? {
+            match ungate(&client, &pod).await {
+                Ok(()) => ungated += 1,
+                Err(error) => record_failure("pod", namespaced_name(&pod), error),
             }
         }
         let policies_may_act = Instant::now() < policies_may_act_until;
-        let is_done = left.is_empty() && !policies_may_act;
-        if is_done && ours(&pods).await?.is_empty() && jobs::waiting(&jobs).await?.is_empty() {
-            let freed = counted(freed, "pod");
-            output::say(&format!("removed Sluice's gate and finalizer from {freed}"))?;
+        let is_done = failed.is_empty() && !policies_may_act;
+        if is_done
+            && list_gated_pods(&pods).await?.is_empty()
+            && jobs::waiting(&jobs).await?.is_empty()
+        {
+            let ungated = counted(ungated, "pod");
+            output::print_line(&format!(
+                "removed Sluice's gate and finalizer from {ungated}"
+            ))?;
             if resumed > 0 {
-                output::say(&format!("resumed {}", counted(resumed, "Job")))?;
+                output::print_line(&format!("resumed {}", counted(resumed, "Job")))?;
             }
             return Ok(());
         }
-        for line in news(&left, &mut told) {
-            output::tell(line);
+        for line in new_failures(&failed, &mut reported) {
+            output::print_stderr(line);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(ROUND_INTERVAL).await;
     }
     Err(CliError::Unfinished(format!(
         "Sluice's gate or finalizer is still on {}; see the errors above. Run the command again, or remove them manually as \
          a user with the bypass verb on concurrencylimits.sluice.dev",
-        counted(left.len(), "object")
+        counted(failed.len(), "object")
     )))
 }
 
 /// Returns a line for each failed object that is not yet in `reported`, up to [`REPORTED_MAX`]
 /// objects in total.
-fn news(left: &BTreeMap<String, String>, told: &mut BTreeSet<String>) -> Vec<String> {
+fn new_failures(failed: &BTreeMap<String, String>, reported: &mut BTreeSet<String>) -> Vec<String> {
     let mut lines = Vec::new();
-    for (object, why) in left {
-        if told.len() < TOLD_MAX && told.insert(object.clone()) {
-            lines.push(format!("failed to update {object}: {why}"));
+    for (object, reason) in failed {
+        if reported.len() < REPORTED_MAX && reported.insert(object.clone()) {
+            lines.push(format!("failed to update {object}: {reason}"));
         }
     }
     lines
@@ -145,14 +150,14 @@ where
     }
 }
 
-async fn refuse_more_than(
+async fn ensure_at_most(
     at_most: usize,
     pods: &[Api<Pod>],
     jobs: &[Api<Job>],
 ) -> Result<(), CliError> {
     let jobs = jobs::waiting(jobs).await?;
     let of_jobs: usize = jobs.iter().map(jobs::pods).sum();
-    let pods = ours(pods).await?;
+    let pods = list_gated_pods(pods).await?;
     let waiting = of_jobs + pods.iter().filter(|pod| gate(pod).is_some()).count();
     if waiting <= at_most {
         return Ok(());
@@ -168,7 +173,7 @@ async fn refuse_more_than(
 }
 
 /// Lists all pods that have Sluice's gate or finalizer, whether or not they have its label.
-async fn ours(apis: &[Api<Pod>]) -> Result<Vec<Pod>, CliError> {
+async fn list_gated_pods(apis: &[Api<Pod>]) -> Result<Vec<Pod>, CliError> {
     let is_ours = |pod: &Pod| gate(pod).is_some() || has_finalizer(pod);
     let mut found = Vec::new();
     for api in apis {
@@ -186,21 +191,22 @@ fn has_finalizer(pod: &Pod) -> bool {
     pod.finalizers().iter().any(|it| it == names::FINALIZER)
 }
 
-async fn free(client: &Client, pod: &Pod) -> Result<(), Error> {
-    let mut steps = vec![json!({"op": "test", "path": "/metadata/uid", "value": pod.uid()})];
+async fn ungate(client: &Client, pod: &Pod) -> Result<(), Error> {
+    let mut operations = vec![json!({"op": "test", "path": "/metadata/uid", "value": pod.uid()})];
     if let Some(index) = gate(pod) {
         let path = format!("/spec/schedulingGates/{index}");
-        steps.push(json!({"op": "test", "path": format!("{path}/name"), "value": names::GATE}));
-        steps.push(json!({"op": "remove", "path": path}));
+        operations
+            .push(json!({"op": "test", "path": format!("{path}/name"), "value": names::GATE}));
+        operations.push(json!({"op": "remove", "path": path}));
     }
     if has_finalizer(pod) {
         let all = pod.finalizers();
         let rest: Vec<&String> = all.iter().filter(|it| *it != names::FINALIZER).collect();
-        steps.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
-        steps.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
+        operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
+        operations.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
     }
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
-    patch_json(&api, &pod.name_any(), Value::Array(steps)).await
+    patch_json(&api, &pod.name_any(), Value::Array(operations)).await
 }
 
 #[cfg(test)]
@@ -209,12 +215,12 @@ mod tests {
 
     #[test]
     fn each_object_is_told_once_and_only_the_first_ones() {
-        let failures = |names: std::ops::Range<usize>, why: &str| {
+        let failures = |names: std::ops::Range<usize>, reason: &str| {
             let names = names.map(|number| format!("pod ns/p{number:03}"));
-            names.map(|it| (it, why.to_owned())).collect()
+            names.map(|it| (it, reason.to_owned())).collect()
         };
-        let mut told = BTreeSet::new();
-        let first = news(&failures(0..2, "refused"), &mut told);
+        let mut reported = BTreeSet::new();
+        let first = new_failures(&failures(0..2, "refused"), &mut reported);
         assert_eq!(
             first,
             [
@@ -222,9 +228,15 @@ mod tests {
                 "failed to update pod ns/p001: refused",
             ]
         );
-        assert_eq!(news(&failures(0..2, "refused again"), &mut told), [""; 0]);
-        let others = news(&failures(0..100, "refused"), &mut told);
-        assert_eq!(others.len(), TOLD_MAX - 2);
-        assert_eq!(news(&failures(0..100, "refused"), &mut told), [""; 0]);
+        assert_eq!(
+            new_failures(&failures(0..2, "refused again"), &mut reported),
+            [""; 0]
+        );
+        let others = new_failures(&failures(0..100, "refused"), &mut reported);
+        assert_eq!(others.len(), REPORTED_MAX - 2);
+        assert_eq!(
+            new_failures(&failures(0..100, "refused"), &mut reported),
+            [""; 0]
+        );
     }
 }

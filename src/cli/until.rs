@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Interval between polls.
-const LOOK_EVERY: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Returns the instant `seconds` from now, capped at 136 years to prevent overflow.
 pub(super) fn deadline(seconds: u64) -> Instant {
@@ -11,15 +11,15 @@ pub(super) fn deadline(seconds: u64) -> Instant {
 }
 
 /// Calls `poll` until it returns a value. Returns `None` if the deadline passes first.
-pub(super) async fn seen<T, E>(
+pub(super) async fn poll_until<T, E>(
     deadline: Instant,
-    look: impl AsyncFn() -> Result<Option<T>, E>,
+    poll: impl AsyncFn() -> Result<Option<T>, E>,
 ) -> Result<Option<T>, E> {
     loop {
-        let seen = look().await?;
-        if seen.is_some() || Instant::now() > deadline {
-            return Ok(seen);
+        let value = poll().await?;
+        if value.is_some() || Instant::now() > deadline {
+            return Ok(value);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::cli::error::CliError;
-use crate::cli::look::controllers::is_idle;
-pub(super) use crate::cli::look::explain::Answer;
-use crate::cli::look::explain::{State, answer, holders, how, rollout};
-use crate::cli::look::request::RequestRead;
+use crate::cli::look::controllers::is_controller_absent;
+pub(super) use crate::cli::look::explain::Explanation;
+use crate::cli::look::explain::{State, describe_state, explain, holders, rollout};
+use crate::cli::look::request::RequestInfo;
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::{Scope, kind, target, words};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::table::{Table, painted, printable};
+use crate::cli::table::{Table, printable, styled};
 use crate::ledger::{Ask, HolderKind};
 
 /// Arguments of `sluice why`.
@@ -49,50 +49,51 @@ pub(super) struct Arguments {
 
 pub(super) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let prefix = arguments.subject.split_once('/').map(|it| it.0);
-    if prefix.and_then(kind::spelled).is_some() {
+    if prefix.and_then(kind::parse).is_some() {
         let server = arguments.scope.open().await?;
         let key = target::parse(&arguments.subject, false, &server.namespace)?;
         return limit::run(&server, &key, &arguments.output).await;
     }
-    let subject = subject::Subject::parse(&arguments.subject)?;
+    let subject = subject::WhyTarget::parse(&arguments.subject)?;
     let server = arguments.scope.open().await?;
     let (read, note) = subject::read(&server, &subject, arguments.max_priority).await?;
-    let namespaces = named_by(&read, &server.namespace);
-    let besides = vec![read.clone()];
-    let mut snapshot =
-        Snapshot::read(&server, &namespaces, besides, arguments.max_priority).await?;
+    let namespaces = relevant_namespaces(&read, &server.namespace);
+    let extra = vec![read.clone()];
+    let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
     if read.view.kind() != HolderKind::Claim && !read.view.is_gate_open() {
         let pod = (read.view.uid.clone(), read.view.namespace.clone());
-        snapshot.hear(&server, [pod]).await;
+        snapshot.load_events(&server, [pod]).await;
     }
-    let mut answer = answer(&read, &snapshot);
-    if !is_idle(answer.reason()) {
-        let warnings = snapshot.controllers.warnings([answer.namespace.as_str()]);
-        answer.notes.splice(0..0, warnings);
+    let mut explanation = explain(&read, &snapshot);
+    if !is_controller_absent(explanation.reason()) {
+        let warnings = snapshot
+            .controllers
+            .warnings([explanation.namespace.as_str()]);
+        explanation.notes.splice(0..0, warnings);
     }
-    answer.notes.extend(note);
+    explanation.notes.extend(note);
     if let Some(remedy) = rollout::advice(&server, &read, &snapshot).await {
-        answer.message.push_str(&remedy);
+        explanation.message.push_str(&remedy);
     }
-    if answer.state == State::Waiting {
+    if explanation.state == State::Waiting {
         let blocking = holders::blocking(&server, &read, &snapshot).await;
-        answer.message.extend(blocking);
+        explanation.message.extend(blocking);
     } else {
-        let is_workload = matches!(subject, subject::Subject::Workload(_));
-        holders::add_to_holder(&mut answer, &server, &read, &snapshot, is_workload).await;
+        let is_workload = matches!(subject, subject::WhyTarget::Workload(_));
+        holders::add_to_holder(&mut explanation, &server, &read, &snapshot, is_workload).await;
     }
     if arguments.output.format == Format::Table {
-        output::warn(&answer.notes);
+        output::print_notes(&explanation.notes);
     }
     arguments
         .output
-        .one(&answer, || text(&answer, &snapshot, &read))
+        .one(&explanation, || text(&explanation, &snapshot, &read))
 }
 
 /// Returns `current` plus the namespaces of all limits and locks that a request names or was
 /// granted.
-fn named_by(pod: &RequestRead, own: &str) -> BTreeSet<String> {
-    let mut namespaces = BTreeSet::from([own.to_owned()]);
+fn relevant_namespaces(pod: &RequestInfo, current: &str) -> BTreeSet<String> {
+    let mut namespaces = BTreeSet::from([current.to_owned()]);
     if let Ask::Wants(wants) = &pod.view.ask {
         let all = wants.mentions.iter();
         namespaces.extend(all.map(|it| it.limit.namespace.to_string()));
@@ -102,41 +103,41 @@ fn named_by(pod: &RequestRead, own: &str) -> BTreeSet<String> {
     namespaces
 }
 
-fn text(answer: &Answer, snapshot: &Snapshot, pod: &RequestRead) -> String {
-    let (how, tone) = how(answer, snapshot.now, pod);
-    let mut out = painted(
+fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> String {
+    let (state, tone) = describe_state(explanation, snapshot.now, pod);
+    let mut out = styled(
         &format!(
-            "{} {}/{} {how}: {}",
+            "{} {}/{} {state}: {}",
             pod.view.kind().word(),
-            answer.namespace,
-            answer.name,
-            answer.reason
+            explanation.namespace,
+            explanation.name,
+            explanation.reason
         ),
         tone,
     );
     // Writing to a String cannot fail.
-    let _ = write!(out, "\n{}\n", printable(&answer.message));
-    if let Some(command) = &answer.command {
+    let _ = write!(out, "\n{}\n", printable(&explanation.message));
+    if let Some(command) = &explanation.command {
         let _ = writeln!(out, "suggested fix: {command}");
     }
-    if let Some(holder) = &answer.holder {
+    if let Some(holder) = &explanation.holder {
         let _ = writeln!(out, "requested by {holder}");
     }
-    if answer.limits.is_empty() {
+    if explanation.limits.is_empty() {
         return out;
     }
     let mut table = Table::new("NAMESPACE KEY WANTS HELD IN-USE OF POSITION");
-    for part in &answer.limits {
-        let slots = part.slots.map(|it| it.to_string());
-        let amount = slots.or_else(|| part.mode.clone());
-        let in_use = part.in_use.map(|it| it.to_string());
-        let of = part.of.map(|it| it.to_string());
-        let position = part.position.map(|it| it.to_string());
+    for detail in &explanation.limits {
+        let slots = detail.slots.map(|it| it.to_string());
+        let amount = slots.or_else(|| detail.mode.clone());
+        let in_use = detail.in_use.map(|it| it.to_string());
+        let of = detail.of.map(|it| it.to_string());
+        let position = detail.position.map(|it| it.to_string());
         table.row([
-            part.namespace.as_str().into(),
-            words::short(part.kind, &part.key).into(),
+            detail.namespace.as_str().into(),
+            words::short(detail.kind, &detail.key).into(),
             amount.unwrap_or_default().into(),
-            if part.held { "yes" } else { "no" }.into(),
+            if detail.held { "yes" } else { "no" }.into(),
             in_use.as_deref().unwrap_or("?").into(),
             of.as_deref().unwrap_or("-").into(),
             position.as_deref().unwrap_or("-").into(),

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::config::Election;
-use super::events::EventLane;
-use super::kube_transport::Shared;
+use super::events::EventSender;
+use super::kube_transport::SharedTransport;
 use super::transport::{Address, Failure, Kind, NewEvent, Regarding};
 use crate::election::{
     Candidate, Heartbeat, LeaseFailure, LeaseNews, LeaseObject, LeaseStore, Loss, MandateSeen,
@@ -24,8 +24,8 @@ use crate::election::{
 use crate::ledger::{Epoch, Name};
 
 /// A [`LeaseStore`] backed by the transport.
-struct Store {
-    transport: Shared,
+struct TransportLeaseStore {
+    transport: SharedTransport,
     at: Address,
 }
 
@@ -38,15 +38,15 @@ fn lease_failure(failure: Failure) -> LeaseFailure {
 }
 
 #[async_trait]
-impl LeaseStore for Store {
+impl LeaseStore for TransportLeaseStore {
     async fn get(&self) -> Result<Option<LeaseObject>, LeaseFailure> {
-        let answer = self.transport.get_lease(&self.at).await;
-        answer.map_err(lease_failure)
+        let result = self.transport.get_lease(&self.at).await;
+        result.map_err(lease_failure)
     }
 
     async fn create(&self, record: &Record) -> Result<LeaseObject, LeaseFailure> {
-        let answer = self.transport.create_lease(&self.at, record).await;
-        answer.map_err(lease_failure)
+        let result = self.transport.create_lease(&self.at, record).await;
+        result.map_err(lease_failure)
     }
 
     async fn replace(
@@ -54,8 +54,8 @@ impl LeaseStore for Store {
         base: &LeaseObject,
         record: &Record,
     ) -> Result<LeaseObject, LeaseFailure> {
-        let answer = self.transport.replace_lease(&self.at, base, record).await;
-        answer.map_err(lease_failure)
+        let result = self.transport.replace_lease(&self.at, base, record).await;
+        result.map_err(lease_failure)
     }
 
     fn watch(&self) -> BoxStream<'static, LeaseNews> {
@@ -73,26 +73,26 @@ pub(super) struct Candidacy {
     pub(super) mandate: MandateSeen,
     /// The election task, which returns why the candidacy ended. It runs separately from the driver
     /// so that a long pass cannot delay Lease renewal.
-    standing: JoinSet<Loss>,
+    task: JoinSet<Loss>,
     leave: watch::Sender<bool>,
 }
 
 impl Candidacy {
     /// Joins the election. The controller does not become leader until `warm` is true.
-    pub(super) fn begin(
+    pub(super) fn start(
         election: &Election,
         process: &str,
-        transport: &Shared,
+        transport: &SharedTransport,
         heartbeat: Heartbeat,
         warm: watch::Receiver<bool>,
-        needed: watch::Receiver<u64>,
+        required_epoch: watch::Receiver<u64>,
     ) -> Self {
-        let store = Store {
+        let store = TransportLeaseStore {
             transport: Arc::clone(transport),
             at: address(election),
         };
-        let (mandate, seen) = watch::channel(None);
-        let (leave, leaving) = watch::channel(false);
+        let (mandate, mandate_rx) = watch::channel(None);
+        let (leave, leave_rx) = watch::channel(false);
         let identity = match &election.host {
             Some(host) => format!("{host}_{process}"),
             None => process.to_owned(),
@@ -101,16 +101,16 @@ impl Candidacy {
             identity,
             timing: election.timing,
             warm,
-            needed,
-            leave: leaving,
+            needed: required_epoch,
+            leave: leave_rx,
             heartbeat,
             mandate,
         };
-        let mut standing = JoinSet::new();
-        standing.spawn(stand(store, candidate));
+        let mut task = JoinSet::new();
+        task.spawn(stand(store, candidate));
         Self {
-            mandate: MandateSeen::new(seen),
-            standing,
+            mandate: MandateSeen::new(mandate_rx),
+            task,
             leave,
         }
     }
@@ -118,7 +118,7 @@ impl Candidacy {
     /// Waits for the candidacy to end and returns the reason, or `None` if the election task
     /// failed.
     pub(super) async fn ended(&mut self) -> Option<Loss> {
-        self.standing.join_next().await?.ok()
+        self.task.join_next().await?.ok()
     }
 
     /// Leaves the election and releases the Lease, so the next leader does not have to wait for it
@@ -134,26 +134,27 @@ impl Candidacy {
 ///
 /// The term is raised after the Lease is deleted or a status with a later term is observed.
 pub(super) async fn announce(
-    transport: Shared,
+    transport: SharedTransport,
     at: Address,
     process: Name,
     mut terms: Receiver<Epoch>,
-    lane: EventLane,
+    events: EventSender,
 ) {
-    let mut told = ("LeaderElected", "became the leader");
+    let mut next_event = ("LeaderElected", "became the leader");
     while let Some(Epoch(epoch)) = terms.recv().await {
-        let (reason, how) = std::mem::replace(&mut told, ("TermRaised", "remains the leader"));
+        let (reason, verb) =
+            std::mem::replace(&mut next_event, ("TermRaised", "remains the leader"));
         // `kubectl describe` only finds the event if it carries the Lease's uid.
         let Ok(Some(lease)) = transport.get_lease(&at).await else {
             continue;
         };
         let uid = lease.rest.pointer("/metadata/uid").and_then(Value::as_str);
-        lane.offer_new(NewEvent {
+        events.enqueue_new(NewEvent {
             namespace: at.namespace.clone().unwrap_or_else(|| "".into()),
             regarding: Regarding::Lease(at.name.clone(), uid.unwrap_or_default().into()),
             warning: false,
             reason,
-            note: format!("controller {process} {how} in term {epoch}"),
+            note: format!("controller {process} {verb} in term {epoch}"),
         });
     }
 }

@@ -71,9 +71,9 @@ pub(super) const LISTS_IN_FLIGHT: usize = 8;
 /// Capacity of the event queue. Further events are dropped and counted.
 pub(super) const EVENTS_MAX: usize = 256;
 /// Maximum number of attempts to send an event that gets no response.
-pub(super) const EVENT_TRIES: u32 = 3;
+pub(super) const EVENT_ATTEMPTS: u32 = 3;
 /// Delay between attempts to send an event.
-pub(super) const EVENT_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const EVENT_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Maximum number of new terms queued for announcement.
 pub(super) const TERMS_MAX: usize = 8;
 /// How long shutdown waits for in-flight requests.
@@ -81,18 +81,18 @@ pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long shutdown waits for the Lease to be released.
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between sweeps for pods and Jobs that request slots but lack the managed label.
-pub(super) const SWEEP_EVERY: Duration = Duration::from_secs(600);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// Minimum sweep interval while an admission policy is missing.
-pub(super) const SWEEP_OPEN_EVERY: Duration = Duration::from_secs(5);
+pub(super) const UNGUARDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// While an admission policy is missing, the delay after a sweep is at least this multiple of the
 /// sweep's duration, capped at [`SWEEP_INTERVAL`]. This bounds the load on the API server in
 /// clusters with many pods.
-pub(super) const SWEEP_PAUSE_FACTOR: u32 = 10;
+pub(super) const SWEEP_DELAY_FACTOR: u32 = 10;
 /// Average interval between full relists of a watch, which recover from lost watch events.
-pub(super) const RELIST_EVERY: Duration = Duration::from_secs(600);
+pub(super) const RELIST_INTERVAL: Duration = Duration::from_secs(600);
 /// Interval between checks that the installed CRDs have all required fields.
-pub(super) const CRD_CHECK_EVERY: Duration = Duration::from_secs(600);
+pub(super) const CRD_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// CRD check interval while fields are missing.
-pub(super) const CRD_CHECK_OUTDATED_EVERY: Duration = Duration::from_secs(10);
+pub(super) const OUTDATED_CRD_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between checks that the admission policies are enforced.
-pub(super) const GUARD_CHECK_EVERY: Duration = Duration::from_secs(5);
+pub(super) const POLICY_CHECK_INTERVAL: Duration = Duration::from_secs(5);

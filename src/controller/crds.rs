@@ -8,17 +8,20 @@
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-use super::config::{CRD_CHECK_EVERY, CRD_CHECK_OUTDATED_EVERY};
-use super::intake::Intake;
-use super::kube_transport::Shared;
+use super::config::{CRD_CHECK_INTERVAL, OUTDATED_CRD_CHECK_INTERVAL};
+use super::intake::DriverMessage;
+use super::kube_transport::SharedTransport;
 use crate::ledger::Command;
 
 /// Checks the CRDs periodically and reports missing fields to the ledger.
-pub(super) async fn look(transport: Shared, news: mpsc::Sender<Intake>) {
-    let mut told = String::new();
+pub(super) async fn check_periodically(
+    transport: SharedTransport,
+    driver: mpsc::Sender<DriverMessage>,
+) {
+    let mut reported = String::new();
     loop {
         match transport.crds_lacking().await {
-            Ok(lacking) if lacking != told => {
+            Ok(lacking) if lacking != reported => {
                 if lacking.is_empty() {
                     info!("the CRDs are up to date again");
                 } else {
@@ -27,18 +30,18 @@ pub(super) async fn look(transport: Shared, news: mpsc::Sender<Intake>) {
                 let command = Command::CrdsSeen {
                     lacking: lacking.as_str().into(),
                 };
-                if news.send(Intake::Happened(command)).await.is_err() {
+                if driver.send(DriverMessage::Command(command)).await.is_err() {
                     return;
                 }
-                told = lacking;
+                reported = lacking;
             }
             Ok(_) => {}
             Err(failure) => debug!(%failure, "failed to read CRD schemas"),
         }
-        tokio::time::sleep(if told.is_empty() {
-            CRD_CHECK_EVERY
+        tokio::time::sleep(if reported.is_empty() {
+            CRD_CHECK_INTERVAL
         } else {
-            CRD_CHECK_OUTDATED_EVERY
+            OUTDATED_CRD_CHECK_INTERVAL
         })
         .await;
     }

@@ -15,8 +15,8 @@ use tracing::{info, trace};
 use super::config::BATCH_MAX;
 use super::execute::Executor;
 use super::faults;
-use super::intake::Intake;
-use super::kube_transport::Shared;
+use super::intake::DriverMessage;
+use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
@@ -25,20 +25,20 @@ use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Number of passes between audits in debug builds. An audit costs more than a pass, and corrupt
 /// state usually persists for several passes.
-const AUDIT_EVERY: u64 = 8;
+const AUDIT_INTERVAL_PASSES: u64 = 8;
 /// Audits are skipped at or above this number of requests.
-const AUDITED_MAX: usize = 500;
+const AUDIT_REQUESTS_MAX: usize = 500;
 
 /// State of the event loop.
 pub(super) struct Driver {
     pub(super) ledger: Ledger,
-    pub(super) transport: Shared,
+    pub(super) transport: SharedTransport,
     pub(super) executor: Executor,
     pub(super) metrics: Metrics,
-    pub(super) news: Receiver<Intake>,
+    pub(super) inbox: Receiver<DriverMessage>,
     /// Number of initial lists still outstanding. The ledger makes no decisions until all have
     /// arrived.
-    pub(super) lists_missing: usize,
+    pub(super) pending_lists: usize,
     /// True once all initial lists have arrived.
     pub(super) ready: Arc<watch::Sender<bool>>,
     pub(super) stop: watch::Receiver<bool>,
@@ -47,7 +47,7 @@ pub(super) struct Driver {
     /// The permission to write. `None` if leader election is disabled.
     pub(super) mandate: Option<MandateSeen>,
     /// Publishes to the election the lowest epoch in which this controller can write every status.
-    pub(super) needed: watch::Sender<u64>,
+    pub(super) required_epoch: watch::Sender<u64>,
     /// New terms to announce as events. Has no receiver if leader election is disabled.
     pub(super) terms: Sender<Epoch>,
 }
@@ -56,7 +56,7 @@ impl Driver {
     /// Runs until shutdown is requested, then waits for in-flight requests.
     pub(super) async fn run(mut self) {
         let start = Instant::now();
-        let mut scrapes = self.metrics.asked();
+        let mut scrapes = self.metrics.gauge_requests();
         let mut batch = Vec::with_capacity(BATCH_MAX);
         let mut passes: u64 = 0;
         loop {
@@ -65,7 +65,7 @@ impl Driver {
             tokio::select! {
                 biased;
                 _ = self.stop.wait_for(|stop| *stop) => break,
-                received = self.news.recv_many(&mut batch, BATCH_MAX) => {
+                received = self.inbox.recv_many(&mut batch, BATCH_MAX) => {
                     if received == 0 {
                         break;
                     }
@@ -79,17 +79,18 @@ impl Driver {
                 self.ledger.handle(now, Command::Tick);
             }
             for message in batch.drain(..) {
-                self.take(now, message);
+                self.on_message(now, message);
             }
-            self.lead(now);
+            self.update_leadership(now);
             while let Some(effect) = self.ledger.poll_effect() {
                 self.executor.start(effect, &self.ledger);
             }
             passes = passes.wrapping_add(1);
             self.audit(passes);
-            self.metrics.count(&mut self.ledger);
+            self.metrics.record_stats(&mut self.ledger);
             let has_mandate = self.has_mandate();
-            self.metrics.measure_if_asked(&self.ledger, has_mandate);
+            self.metrics
+                .update_gauges_if_requested(&self.ledger, has_mandate);
             self.heartbeat.beat();
         }
         info!("shutting down: waiting for requests in flight");
@@ -101,7 +102,7 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = &mut drain => break,
-                received = self.news.recv() => if received.is_none() { break },
+                received = self.inbox.recv() => if received.is_none() { break },
                 () = sleep(SLEEP_MAX) => {}
             }
         }
@@ -113,16 +114,16 @@ impl Driver {
         mandate.is_none_or(|mandate| mandate.left().is_some())
     }
 
-    fn take(&mut self, now: Now, message: Intake) {
+    fn on_message(&mut self, now: Now, message: DriverMessage) {
         match message {
-            Intake::Happened(command) => {
+            DriverMessage::Command(command) => {
                 trace!(tick = now.tick.0, ?command, "received command");
                 faults::hang_at(&command);
                 self.ledger.handle(now, command);
             }
-            Intake::FirstList => {
-                self.lists_missing = self.lists_missing.saturating_sub(1);
-                if self.lists_missing == 0 && !*self.ready.borrow() {
+            DriverMessage::InitialListDone => {
+                self.pending_lists = self.pending_lists.saturating_sub(1);
+                if self.pending_lists == 0 && !*self.ready.borrow() {
                     info!(
                         requests = self.ledger.requests_len(),
                         "initial sync of all watches complete"
@@ -135,11 +136,11 @@ impl Driver {
 
     /// Publishes the epoch that the ledger requires, and notifies the ledger when this controller
     /// becomes leader.
-    fn lead(&mut self, now: Now) {
-        let needed = self.ledger.epoch_needed();
-        self.needed.send_if_modified(|known| {
-            let changed = *known != needed.0;
-            *known = needed.0;
+    fn update_leadership(&mut self, now: Now) {
+        let required_epoch = self.ledger.epoch_needed();
+        self.required_epoch.send_if_modified(|known| {
+            let changed = *known != required_epoch.0;
+            *known = required_epoch.0;
             changed
         });
         // Tokens are derived from the server's clock, so leading requires a reading of that clock.
@@ -148,14 +149,15 @@ impl Driver {
         }
         let epoch = match &self.mandate {
             Some(mandate) => mandate.epoch().map(Epoch),
-            None => Some(needed),
+            None => Some(required_epoch),
         };
         if let Some(epoch) = epoch
             && self.ledger.epoch() < Some(epoch)
         {
             info!(epoch = epoch.0, "started reconciling as leader");
             self.ledger.handle(now, Command::Lead { epoch });
-            self.metrics.lead(&self.ledger, self.has_mandate());
+            self.metrics
+                .set_leadership(&self.ledger, self.has_mandate());
             // The announcement is best effort: skip it if the channel is full or closed.
             let _ = self.terms.try_send(epoch);
         }
@@ -182,8 +184,8 @@ impl Driver {
     /// terminates the process.
     fn audit(&self, pass: u64) {
         if cfg!(debug_assertions)
-            && pass.is_multiple_of(AUDIT_EVERY)
-            && self.ledger.requests_len() < AUDITED_MAX
+            && pass.is_multiple_of(AUDIT_INTERVAL_PASSES)
+            && self.ledger.requests_len() < AUDIT_REQUESTS_MAX
         {
             let findings = crate::ledger::audit::audit(&self.ledger);
             debug_assert!(findings.is_empty(), "audit: {findings:?}");

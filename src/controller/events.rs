@@ -6,28 +6,28 @@
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::debug;
 
-use super::config::{EVENT_PAUSE, EVENT_TRIES, EVENTS_MAX};
-use super::kube_transport::Shared;
+use super::config::{EVENT_ATTEMPTS, EVENT_RETRY_DELAY, EVENTS_MAX};
+use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Failure, NewEvent, Regarding};
 use crate::ledger::{About, Event};
 
 /// The sending half of the event queue.
 #[derive(Clone)]
-pub(super) struct EventLane {
-    waiting: Sender<NewEvent>,
+pub(super) struct EventSender {
+    pending: Sender<NewEvent>,
     metrics: Metrics,
 }
 
 /// Creates the event queue. Pass the receiver to [`send`].
-pub(super) fn lane(metrics: Metrics) -> (EventLane, Receiver<NewEvent>) {
-    let (waiting, receiver) = channel(EVENTS_MAX);
-    (EventLane { waiting, metrics }, receiver)
+pub(super) fn queue(metrics: Metrics) -> (EventSender, Receiver<NewEvent>) {
+    let (pending, receiver) = channel(EVENTS_MAX);
+    (EventSender { pending, metrics }, receiver)
 }
 
-impl EventLane {
+impl EventSender {
     /// Enqueues an event from the ledger, or drops it if the queue is full.
-    pub(super) fn offer(&self, event: &Event) {
+    pub(super) fn enqueue(&self, event: &Event) {
         let (namespace, regarding) = match &event.about {
             About::Request {
                 kind,
@@ -50,30 +50,34 @@ impl EventLane {
             reason: event.reason,
             note: event.note.clone(),
         };
-        self.offer_new(event);
+        self.enqueue_new(event);
     }
 
     /// Enqueues an event, or drops it if the queue is full.
-    pub(super) fn offer_new(&self, event: NewEvent) {
-        if self.waiting.try_send(event).is_err() {
-            self.metrics.dropped_event();
+    pub(super) fn enqueue_new(&self, event: NewEvent) {
+        if self.pending.try_send(event).is_err() {
+            self.metrics.record_dropped_event();
         }
     }
 }
 
 /// Sends queued events one at a time until the queue is closed.
-pub(super) async fn send(transport: Shared, mut waiting: Receiver<NewEvent>, metrics: Metrics) {
-    while let Some(event) = waiting.recv().await {
-        let mut answer = transport.create_event(&event).await;
-        for _ in 1..EVENT_TRIES {
-            if !matches!(answer, Err(Failure::Unknown(_) | Failure::Busy(_))) {
+pub(super) async fn send(
+    transport: SharedTransport,
+    mut pending: Receiver<NewEvent>,
+    metrics: Metrics,
+) {
+    while let Some(event) = pending.recv().await {
+        let mut result = transport.create_event(&event).await;
+        for _ in 1..EVENT_ATTEMPTS {
+            if !matches!(result, Err(Failure::Unknown(_) | Failure::Busy(_))) {
                 break;
             }
-            tokio::time::sleep(EVENT_PAUSE).await;
-            answer = transport.create_event(&event).await;
+            tokio::time::sleep(EVENT_RETRY_DELAY).await;
+            result = transport.create_event(&event).await;
         }
-        metrics.wrote("event", &answer);
-        if let Err(failure) = answer {
+        metrics.record_write("event", &result);
+        if let Err(failure) = result {
             debug!(reason = event.reason, %failure, "failed to create event");
         }
     }

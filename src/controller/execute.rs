@@ -13,34 +13,34 @@ use tokio::task::JoinSet;
 use tracing::{debug, trace, warn};
 
 use super::config::{LISTS_IN_FLIGHT, PATCHES_IN_FLIGHT, READS_IN_FLIGHT, STATUS_WRITES_IN_FLIGHT};
-use super::events::EventLane;
-use super::intake::Intake;
-use super::kube_transport::Shared;
-use super::lane::Lane;
+use super::events::EventSender;
+use super::intake::DriverMessage;
+use super::kube_transport::SharedTransport;
+use super::lane::InFlightLimiter;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
-    LimitKey, LimitWords, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid,
+    LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid,
     WriteOutcome,
 };
 
 /// Spawns and owns the tasks that execute effects.
 pub(super) struct Executor {
-    carrier: Carrier,
+    runner: EffectRunner,
     tasks: JoinSet<()>,
-    patches: Lane,
-    statuses: Lane,
-    reads: Lane,
+    patches: InFlightLimiter,
+    statuses: InFlightLimiter,
+    reads: InFlightLimiter,
 }
 
 /// Executes a single effect.
 #[derive(Clone)]
-struct Carrier {
-    transport: Shared,
-    answers: Sender<Intake>,
-    events: EventLane,
+struct EffectRunner {
+    transport: SharedTransport,
+    responses: Sender<DriverMessage>,
+    events: EventSender,
     metrics: Metrics,
     /// Namespaces to serve. Empty means all namespaces.
     scopes: Arc<[Name]>,
@@ -48,24 +48,24 @@ struct Carrier {
 
 impl Executor {
     pub(super) fn new(
-        transport: Shared,
-        answers: Sender<Intake>,
-        events: EventLane,
+        transport: SharedTransport,
+        responses: Sender<DriverMessage>,
+        events: EventSender,
         metrics: Metrics,
         scopes: Arc<[Name]>,
     ) -> Self {
         Self {
-            carrier: Carrier {
+            runner: EffectRunner {
                 transport,
-                answers,
+                responses,
                 events,
                 metrics,
                 scopes,
             },
             tasks: JoinSet::new(),
-            patches: Lane::new(PATCHES_IN_FLIGHT),
-            statuses: Lane::new(STATUS_WRITES_IN_FLIGHT),
-            reads: Lane::new(READS_IN_FLIGHT),
+            patches: InFlightLimiter::new(PATCHES_IN_FLIGHT),
+            statuses: InFlightLimiter::new(STATUS_WRITES_IN_FLIGHT),
+            reads: InFlightLimiter::new(READS_IN_FLIGHT),
         }
     }
 
@@ -76,33 +76,35 @@ impl Executor {
     pub(super) fn start(&mut self, effect: Effect, ledger: &Ledger) {
         trace!(?effect, "starting effect");
         while self.tasks.try_join_next().is_some() {}
-        let turn = match &effect {
+        let permit = match &effect {
             Effect::Event(event) => {
-                self.carrier.events.offer(event);
+                self.runner.events.enqueue(event);
                 return;
             }
             Effect::Patch(patch) => self.patches.in_namespace(&patch.namespace),
             Effect::DeleteClaim(deletion) => self.patches.in_namespace(&deletion.namespace),
             Effect::WriteStatus(write) => self.statuses.in_namespace(&write.limit.namespace),
             Effect::WriteChild(write) => self.statuses.in_namespace(&write.limit().namespace),
-            Effect::DescribeLimit(words) => self.statuses.in_namespace(&words.limit.namespace),
+            Effect::DescribeLimit(conditions) => {
+                self.statuses.in_namespace(&conditions.limit.namespace)
+            }
             Effect::ReadLimit(_)
             | Effect::ReadRequest { .. }
             | Effect::ReadHolderPod { .. }
             | Effect::ReadJobPods { .. }
             | Effect::ListRequests { .. }
-            | Effect::ReadNode(_) => self.reads.anywhere(),
+            | Effect::ReadNode(_) => self.reads.unscoped(),
         };
         let ahead = match &effect {
             Effect::Patch(patch) => ledger.ahead_for(patch),
             _ => None,
         };
-        let own = self.carrier.clone();
+        let runner = self.runner.clone();
         self.tasks.spawn(async move {
-            let _turn = turn.comes().await;
-            let command = own.carry_out(effect, ahead).await;
+            let _permit = permit.acquire().await;
+            let command = runner.execute(effect, ahead).await;
             // The receiver is gone during shutdown.
-            let _ = own.answers.send(Intake::Happened(command)).await;
+            let _ = runner.responses.send(DriverMessage::Command(command)).await;
         });
     }
 
@@ -112,8 +114,8 @@ impl Executor {
     }
 }
 
-impl Carrier {
-    async fn carry_out(&self, effect: Effect, ahead: Option<u32>) -> Command {
+impl EffectRunner {
+    async fn execute(&self, effect: Effect, ahead: Option<u32>) -> Command {
         match effect {
             Effect::WriteStatus(write) => self.write_status(*write).await,
             Effect::ReadLimit(limit) => self.read_limit(limit).await,
@@ -139,15 +141,15 @@ impl Carrier {
             Effect::ListRequests { ticket } => self.list_requests(ticket).await,
             Effect::ReadNode(node) => self.read_node(node).await,
             Effect::WriteChild(write) => self.write_child(*write).await,
-            Effect::DescribeLimit(words) => self.describe_limit(*words).await,
+            Effect::DescribeLimit(conditions) => self.write_conditions(*conditions).await,
             Effect::Event(_) => Command::Tick,
         }
     }
 
     async fn write_status(&self, write: StatusWrite) -> Command {
-        let answer = self.transport.replace_status(&write).await;
-        self.metrics.wrote("status", &answer);
-        let outcome = match answer {
+        let result = self.transport.replace_status(&write).await;
+        self.metrics.record_write("status", &result);
+        let outcome = match result {
             Ok(Object::Limit(object)) => WriteOutcome::Applied(object),
             Ok(_) => WriteOutcome::Unknown,
             Err(Failure::NotFound(_)) => WriteOutcome::NotFound,
@@ -178,14 +180,14 @@ impl Carrier {
 
     /// Writes only the conditions of a limit. The ledger needs no response because the watch
     /// delivers the result.
-    async fn describe_limit(&self, words: LimitWords) -> Command {
-        let at = Address::of_limit(&words.limit);
-        let operations = translate::words_patch(&words);
-        let answer = self.transport.patch(&at, Subresource::Status, &operations);
-        let answer = answer.await;
-        self.metrics.wrote("conditions", &answer);
-        if let Err(failure) = answer {
-            debug!(limit = %words.limit, %failure, "failed to write limit conditions");
+    async fn write_conditions(&self, conditions: LimitConditions) -> Command {
+        let at = Address::of_limit(&conditions.limit);
+        let operations = translate::words_patch(&conditions);
+        let result = self.transport.patch(&at, Subresource::Status, &operations);
+        let result = result.await;
+        self.metrics.record_write("conditions", &result);
+        if let Err(failure) = result {
+            debug!(limit = %conditions.limit, %failure, "failed to write limit conditions");
         }
         Command::Tick
     }
@@ -204,9 +206,10 @@ impl Carrier {
         let at = Address::of_request(patch.kind, &patch.namespace, &patch.name);
         let (part, mut operations) = translate::request_patch(&patch);
         operations.extend(translate::ahead_operation(&patch.action, ahead));
-        let answer = self.transport.patch(&at, part, &operations).await;
-        self.metrics.wrote(patch_word(&patch), &answer);
-        let outcome = match answer {
+        let result = self.transport.patch(&at, part, &operations).await;
+        self.metrics
+            .record_write(patch_metric_label(&patch), &result);
+        let outcome = match result {
             Ok(Object::Request(view)) if view.uid == patch.uid => PatchOutcome::Applied(view),
             Ok(_) => PatchOutcome::Unknown,
             Err(Failure::NotFound(_)) => PatchOutcome::Gone,
@@ -258,9 +261,9 @@ impl Carrier {
     }
 
     async fn delete_claim(&self, deletion: ClaimDeletion) -> Command {
-        let answer = self.transport.delete_claim(&deletion).await;
-        self.metrics.wrote("delete", &answer);
-        let outcome = match answer {
+        let result = self.transport.delete_claim(&deletion).await;
+        self.metrics.record_write("delete", &result);
+        let outcome = match result {
             Ok(()) | Err(Failure::NotFound(_)) => PatchOutcome::Gone,
             Err(
                 Failure::Conflict(message) | Failure::Invalid(message) | Failure::Refused(message),
@@ -289,8 +292,8 @@ impl Carrier {
             }
         }
         let lists = futures::stream::iter(lists).buffered(LISTS_IN_FLIGHT);
-        let answers = lists.try_concat().await;
-        let listed = answers.map(|objects| {
+        let responses = lists.try_concat().await;
+        let listed = responses.map(|objects| {
             let request = |object| match object {
                 Object::Request(view) => Some(*view),
                 _ => None,
@@ -325,9 +328,9 @@ impl Carrier {
 
     async fn write_child(&self, write: ChildWrite) -> Command {
         let limit = write.limit().clone();
-        let answer = self.transport.write_child(&write).await;
-        self.metrics.wrote("child", &answer);
-        let outcome = match answer {
+        let result = self.transport.write_child(&write).await;
+        self.metrics.record_write("child", &result);
+        let outcome = match result {
             Ok(Some(Object::Limit(object))) => ChildOutcome::Written(object),
             Ok(None) => ChildOutcome::Deleted,
             Ok(Some(_)) => ChildOutcome::Doubtful("the response was not a limit".to_owned()),
@@ -344,7 +347,7 @@ impl Carrier {
     }
 }
 
-fn patch_word(patch: &RequestPatch) -> &'static str {
+fn patch_metric_label(patch: &RequestPatch) -> &'static str {
     use crate::ledger::PatchKind;
     match patch.kind() {
         PatchKind::OpenGate => "reveal",

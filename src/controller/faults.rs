@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use super::intercepted::{Intercepted, Interceptor, Write};
-use super::kube_transport::Shared;
+use super::intercepted::{Intercepted, Interceptor, WriteKind};
+use super::kube_transport::SharedTransport;
 use super::transport::Failure;
 use crate::ledger::Command;
 
 /// Aborts the process immediately after this many writes have been applied.
 const CRASH_AFTER_WRITES: &str = "SLUICE_FAULT_CRASH_AFTER_WRITES";
 /// Drops the response to every Nth applied write.
-const LOSE_ANSWERS: &str = "SLUICE_FAULT_LOSE_ANSWERS";
+const LOSE_RESPONSES: &str = "SLUICE_FAULT_LOSE_ANSWERS";
 /// Fails every Nth status write with a conflict, without sending it.
 const CONFLICTS: &str = "SLUICE_FAULT_CONFLICTS";
 /// Blocks the driver's thread forever when a watch delivers a pod with this name.
@@ -38,7 +38,7 @@ pub(super) fn hang_at(command: &Command) {
 }
 
 /// Wraps a transport with the faults configured in the environment.
-pub(super) fn faulty(transport: Shared) -> Shared {
+pub(super) fn with_faults(transport: SharedTransport) -> SharedTransport {
     if !cfg!(debug_assertions) {
         return transport;
     }
@@ -49,7 +49,7 @@ pub(super) fn faulty(transport: Shared) -> Shared {
     };
     let faults = [
         CRASH_AFTER_WRITES,
-        LOSE_ANSWERS,
+        LOSE_RESPONSES,
         CONFLICTS,
         CLOCK_AHEAD_SECONDS,
     ];
@@ -58,7 +58,7 @@ pub(super) fn faulty(transport: Shared) -> Shared {
         return transport;
     }
     let [crash_after, lose, conflicts, ahead_seconds] = faults;
-    let interceptor = Faulty {
+    let interceptor = FaultInjector {
         crash_after,
         lose,
         conflicts,
@@ -72,7 +72,7 @@ pub(super) fn faulty(transport: Shared) -> Shared {
     })
 }
 
-struct Faulty {
+struct FaultInjector {
     crash_after: Option<u64>,
     lose: Option<u64>,
     conflicts: Option<u64>,
@@ -81,17 +81,17 @@ struct Faulty {
     statuses: AtomicU64,
 }
 
-impl Faulty {
+impl FaultInjector {
     /// Counts a status write and returns whether to fail it with a conflict.
-    fn conflicts_now(&self) -> bool {
+    fn should_conflict(&self) -> bool {
         let count = self.statuses.fetch_add(1, Ordering::SeqCst) + 1;
         self.conflicts
             .is_some_and(|every| count.is_multiple_of(every))
     }
 
     /// Counts an applied write, then aborts the process or drops the response if a fault is due.
-    fn applied<T>(&self, answer: Result<T, Failure>) -> Result<T, Failure> {
-        let answer = answer?;
+    fn on_applied<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
+        let result = result?;
         let count = self.writes.fetch_add(1, Ordering::SeqCst) + 1;
         if self.crash_after == Some(count) {
             std::process::abort();
@@ -101,28 +101,30 @@ impl Faulty {
                 let why = "injected fault: response dropped";
                 Err(Failure::Unknown(why.to_owned()))
             }
-            _ => Ok(answer),
+            _ => Ok(result),
         }
     }
 }
 
-impl Interceptor for Faulty {
+impl Interceptor for FaultInjector {
     fn clock(&self, micros: u64) -> u64 {
         micros.saturating_add(self.ahead_seconds.saturating_mul(1_000_000))
     }
 
     async fn intercept<T: Send>(
         &self,
-        what: Write,
+        write: WriteKind,
         request: impl Future<Output = Result<T, Failure>> + Send,
     ) -> Result<T, Failure> {
-        match what {
+        match write {
             // Nothing depends on events.
-            Write::Event => request.await,
-            Write::Status if self.conflicts_now() => {
+            WriteKind::Event => request.await,
+            WriteKind::Status if self.should_conflict() => {
                 Err(Failure::Conflict("injected fault: conflict".to_owned()))
             }
-            Write::Child | Write::Status | Write::Patch => self.applied(request.await),
+            WriteKind::Child | WriteKind::Status | WriteKind::Patch => {
+                self.on_applied(request.await)
+            }
         }
     }
 }

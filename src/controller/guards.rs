@@ -15,9 +15,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::config::GUARD_CHECK_EVERY;
-use super::intake::Intake;
-use super::kube_transport::Shared;
+use super::config::POLICY_CHECK_INTERVAL;
+use super::intake::DriverMessage;
+use super::kube_transport::SharedTransport;
 use super::transport::{Failure, Kind, Object};
 use super::wire::failure;
 use crate::ledger::{Command, Name};
@@ -28,50 +28,50 @@ const INSTALL_GRACE: Duration = Duration::from_secs(10);
 
 /// Checks the `expected` policies periodically and reports missing ones to the ledger. Sets
 /// `unguarded` while any is missing.
-pub(super) async fn look(
-    transport: Shared,
+pub(super) async fn check_periodically(
+    transport: SharedTransport,
     expected: Vec<Name>,
-    news: mpsc::Sender<Intake>,
-    open: watch::Sender<bool>,
+    driver: mpsc::Sender<DriverMessage>,
+    unguarded: watch::Sender<bool>,
 ) {
-    let mut told: Option<String> = None;
-    let mut seen = true;
+    let mut reported: Option<String> = None;
+    let mut readable = true;
     let mut logged = String::new();
     let warn_from = Instant::now() + INSTALL_GRACE;
     loop {
         match transport.list(Kind::Policy, None).await {
             Ok(found) => {
-                seen = true;
+                readable = true;
                 let missing = missing(&expected, &found);
                 if Instant::now() < warn_from {
-                    if told.is_none() && !missing.is_empty() {
+                    if reported.is_none() && !missing.is_empty() {
                         info!(%missing, "waiting for admission policies to be installed");
                     }
                 } else if logged != missing {
-                    say(&missing);
+                    log_missing(&missing);
                     logged.clone_from(&missing);
                 }
-                if told.as_ref() != Some(&missing) {
-                    open.send_replace(!missing.is_empty());
+                if reported.as_ref() != Some(&missing) {
+                    unguarded.send_replace(!missing.is_empty());
                     let missing = missing.as_str().into();
                     let command = Command::GuardsSeen { missing };
-                    if news.send(Intake::Happened(command)).await.is_err() {
+                    if driver.send(DriverMessage::Command(command)).await.is_err() {
                         return;
                     }
                 }
-                told = Some(missing);
+                reported = Some(missing);
             }
-            Err(failure) if seen => {
-                seen = false;
+            Err(failure) if readable => {
+                readable = false;
                 warn!(%failure, "failed to read admission policies; their removal will not be detected");
             }
             Err(_) => {}
         }
-        tokio::time::sleep(GUARD_CHECK_EVERY).await;
+        tokio::time::sleep(POLICY_CHECK_INTERVAL).await;
     }
 }
 
-fn say(missing: &str) {
+fn log_missing(missing: &str) {
     if missing.is_empty() {
         info!("all admission policies are enforced again");
     } else {
@@ -84,14 +84,14 @@ fn say(missing: &str) {
 
 /// Returns a comma-separated list of the expected policies that were not found.
 fn missing(expected: &[Name], found: &[Object]) -> String {
-    let is_there = |name: &Name| found.iter().any(|it| *it == Object::Policy(name.clone()));
-    let missing = expected.iter().filter(|name| !is_there(name));
+    let is_present = |name: &Name| found.iter().any(|it| *it == Object::Policy(name.clone()));
+    let missing = expected.iter().filter(|name| !is_present(name));
     missing.map(Name::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// Lists the enforced admission policies. Reads from the API server's cache because this runs every
 /// few seconds.
-pub(super) async fn in_force(client: &kube::Client) -> Result<Vec<Object>, Failure> {
+pub(super) async fn list_enforced(client: &kube::Client) -> Result<Vec<Object>, Failure> {
     let params = ListParams::default().match_any();
     let mut found = Vec::new();
     for kind in ["ValidatingAdmissionPolicy", "MutatingAdmissionPolicy"] {
@@ -109,7 +109,7 @@ pub(super) async fn in_force(client: &kube::Client) -> Result<Vec<Object>, Failu
         let names: BTreeSet<String> = names.collect();
         let bindings = api(&format!("{kind}Binding")).list(&params).await;
         let bindings = bindings.map_err(failure)?.items;
-        let bound = bindings.iter().filter_map(|it| applied(&it.data));
+        let bound = bindings.iter().filter_map(|it| enforced_policy(&it.data));
         let bound = bound.filter(|policy| names.contains(*policy));
         found.extend(bound.map(|policy| Object::Policy(policy.into())));
     }
@@ -120,13 +120,13 @@ pub(super) async fn in_force(client: &kube::Client) -> Result<Vec<Object>, Failu
 ///
 /// Returns `None` if the binding narrows the policy's match, has parameters, or only warns or
 /// audits instead of denying.
-fn applied(binding: &Value) -> Option<&str> {
+fn enforced_policy(binding: &Value) -> Option<&str> {
     let at = |pointer: &str| binding.pointer(pointer);
     let actions = at("/spec/validationActions").and_then(Value::as_array);
-    let refuses = actions.is_none_or(|actions| actions.iter().any(|it| it == "Deny"));
-    let whole = at("/spec/matchResources").is_none() && at("/spec/paramRef").is_none();
+    let denies = actions.is_none_or(|actions| actions.iter().any(|it| it == "Deny"));
+    let is_unrestricted = at("/spec/matchResources").is_none() && at("/spec/paramRef").is_none();
     let policy = at("/spec/policyName").and_then(Value::as_str);
-    policy.filter(|_| refuses && whole)
+    policy.filter(|_| denies && is_unrestricted)
 }
 
 #[cfg(test)]
@@ -141,11 +141,11 @@ mod tests {
         let with = |name: &str, value: Value| {
             let mut spec = spec.clone();
             spec[name] = value;
-            applied(&json!({"spec": spec})).map(str::to_owned)
+            enforced_policy(&json!({"spec": spec})).map(str::to_owned)
         };
         assert_eq!(with("policyName", "p".into()).as_deref(), Some("p"));
         assert_eq!(
-            applied(&json!({"spec": {"policyName": "gate"}})),
+            enforced_policy(&json!({"spec": {"policyName": "gate"}})),
             Some("gate")
         );
         assert_eq!(with("validationActions", json!(["Audit", "Warn"])), None);

@@ -53,16 +53,16 @@ impl Endpoint {
 
 /// State from which the endpoints build their responses.
 #[derive(Clone)]
-pub(super) struct Answers {
+pub(super) struct EndpointState {
     pub(super) metrics: Metrics,
     pub(super) ready: watch::Receiver<bool>,
     pub(super) also_ready: Option<watch::Receiver<bool>>,
     pub(super) heartbeat: Heartbeat,
 }
 
-impl Answers {
+impl EndpointState {
     /// Returns why the probe at `path` fails, or `None` if it succeeds.
-    fn trouble(&self, path: &str) -> Option<String> {
+    fn probe_failure(&self, path: &str) -> Option<String> {
         let is_ready = |ready: &watch::Receiver<bool>| *ready.borrow();
         match path {
             "/healthz" if !self.heartbeat.is_fresh() => Some(format!(
@@ -83,46 +83,55 @@ impl Answers {
 }
 
 /// Handle to a server thread. Dropping it stops the thread.
-pub(super) struct Served {
-    _open: oneshot::Sender<()>,
+pub(super) struct ServerHandle {
+    _shutdown: oneshot::Sender<()>,
 }
 
 /// Binds an address and serves it on a dedicated thread.
-pub(super) fn serve(what: Endpoint, at: SocketAddr, answers: Answers) -> std::io::Result<Served> {
+pub(super) fn serve(
+    endpoint: Endpoint,
+    at: SocketAddr,
+    state: EndpointState,
+) -> std::io::Result<ServerHandle> {
     let listener = listen(at)?;
-    info!(address = %listener.local_addr()?, "serving {}", what.name());
+    info!(address = %listener.local_addr()?, "serving {}", endpoint.name());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let (open, closed) = oneshot::channel();
+    let (shutdown_tx, shutdown_rx) = oneshot::channel();
     std::thread::Builder::new()
-        .name(format!("sluice-{}", what.name()))
+        .name(format!("sluice-{}", endpoint.name()))
         .spawn(move || {
             runtime.block_on(async {
                 tokio::select! {
                     biased;
-                    _ = closed => {}
-                    () = serve_all(listener, what, answers) => {}
+                    _ = shutdown_rx => {}
+                    () = serve_all(listener, endpoint, state) => {}
                 }
             });
         })?;
-    Ok(Served { _open: open })
+    Ok(ServerHandle {
+        _shutdown: shutdown_tx,
+    })
 }
 
 /// Serves connections until this future is dropped.
-async fn serve_all(listener: std::net::TcpListener, what: Endpoint, answers: Answers) {
+async fn serve_all(listener: std::net::TcpListener, endpoint: Endpoint, state: EndpointState) {
     match TcpListener::from_std(listener) {
         Ok(listener) => {
-            accept(listener, |stream| connection(stream, what, answers.clone())).await;
+            accept(listener, |stream| {
+                connection(stream, endpoint, state.clone())
+            })
+            .await;
         }
         Err(error) => error!(%error, "failed to serve on the bound address"),
     }
 }
 
-async fn connection(stream: TcpStream, what: Endpoint, answers: Answers) {
+async fn connection(stream: TcpStream, endpoint: Endpoint, state: EndpointState) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (answers, path) = (answers.clone(), request.uri().path().to_owned());
-        async move { answer(&answers, what, &path).await }
+        let (state, path) = (state.clone(), request.uri().path().to_owned());
+        async move { respond(&state, endpoint, &path).await }
     });
     if let Err(error) = hyper::server::conn::http1::Builder::new()
         .timer(hyper_util::rt::TokioTimer::new())
@@ -136,18 +145,18 @@ async fn connection(stream: TcpStream, what: Endpoint, answers: Answers) {
     }
 }
 
-async fn answer(
-    answers: &Answers,
-    what: Endpoint,
+async fn respond(
+    state: &EndpointState,
+    endpoint: Endpoint,
     path: &str,
 ) -> Result<Response<Full<Bytes>>, http::Error> {
     let plain = |status, text: &str| (status, "text/plain", text.to_owned());
-    let (status, content_type, body) = match (what, path) {
+    let (status, content_type, body) = match (endpoint, path) {
         (Endpoint::Metrics, "/metrics") => {
-            (StatusCode::OK, OPEN_METRICS, answers.metrics.scrape().await)
+            (StatusCode::OK, OPEN_METRICS, state.metrics.scrape().await)
         }
-        (Endpoint::Health, "/healthz" | "/readyz") => match answers.trouble(path) {
-            Some(trouble) => plain(StatusCode::SERVICE_UNAVAILABLE, &trouble),
+        (Endpoint::Health, "/healthz" | "/readyz") => match state.probe_failure(path) {
+            Some(probe_failure) => plain(StatusCode::SERVICE_UNAVAILABLE, &probe_failure),
             None => plain(StatusCode::OK, "ok\n"),
         },
         (Endpoint::Metrics, _) => plain(StatusCode::NOT_FOUND, "this port serves /metrics\n"),
@@ -173,17 +182,17 @@ mod tests {
     /// Number of idle connections to open: ten times the per-port limit.
     const FLOOD: usize = 10 * CONNECTIONS_MAX;
 
-    fn begin(what: Endpoint) -> (SocketAddr, Served) {
+    fn start(endpoint: Endpoint) -> (SocketAddr, ServerHandle) {
         let reserved = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = reserved.local_addr().unwrap();
         drop(reserved);
-        let answers = Answers {
+        let state = EndpointState {
             metrics: Metrics::new(),
             ready: watch::channel(true).1,
             also_ready: None,
             heartbeat: Heartbeat::begin(),
         };
-        (address, serve(what, address, answers).unwrap())
+        (address, serve(endpoint, address, state).unwrap())
     }
 
     fn connect(address: SocketAddr) -> TcpStream {
@@ -195,29 +204,29 @@ mod tests {
     fn get(address: SocketAddr, path: &str) -> String {
         let mut stream = connect(address);
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
     }
 
     #[test]
     fn probes_are_answered_during_a_flood_of_silent_connections() {
-        let (address, _served) = begin(Endpoint::Health);
-        let mut silent: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
+        let (address, _server) = start(Endpoint::Health);
+        let mut idle: Vec<TcpStream> = (0..FLOOD).map(|_| connect(address)).collect();
         assert!(get(address, "/healthz").starts_with("HTTP/1.1 200"));
         // The oldest connections were evicted well before their header timeout.
-        let begun = std::time::Instant::now();
-        for stream in silent.iter_mut().take(FLOOD - CONNECTIONS_MAX) {
-            let closed = stream.read(&mut [0]);
-            assert!(!matches!(closed, Ok(1..)), "{closed:?}");
+        let started = std::time::Instant::now();
+        for stream in idle.iter_mut().take(FLOOD - CONNECTIONS_MAX) {
+            let result = stream.read(&mut [0]);
+            assert!(!matches!(result, Ok(1..)), "{result:?}");
         }
-        assert!(begun.elapsed() < HEADER_TIMEOUT);
+        assert!(started.elapsed() < HEADER_TIMEOUT);
     }
 
     #[test]
     fn each_port_serves_its_own_paths() {
-        let (health, _health) = begin(Endpoint::Health);
-        let (metrics, _metrics) = begin(Endpoint::Metrics);
+        let (health, _health) = start(Endpoint::Health);
+        let (metrics, _metrics) = start(Endpoint::Metrics);
         assert!(get(health, "/readyz").starts_with("HTTP/1.1 200"));
         assert!(get(health, "/metrics").starts_with("HTTP/1.1 404"));
         assert!(get(metrics, "/metrics").starts_with("HTTP/1.1 200"));
@@ -226,13 +235,13 @@ mod tests {
 
     #[test]
     fn a_request_with_long_headers_is_refused() {
-        let (address, _served) = begin(Endpoint::Health);
+        let (address, _server) = start(Endpoint::Health);
         let mut stream = connect(address);
         let long = "x".repeat(2 * BUFFER_BYTES_MAX);
         // The server may close the connection before the whole request is written.
         let _ = write!(stream, "GET /healthz HTTP/1.1\r\nX-Long: {long}\r\n\r\n");
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        assert!(!answer.starts_with(b"HTTP/1.1 200"));
+        let mut response = Vec::new();
+        let _ = stream.read_to_end(&mut response);
+        assert!(!response.starts_with(b"HTTP/1.1 200"));
     }
 }

@@ -11,8 +11,8 @@ use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::config::RELIST_EVERY;
-use super::kube_transport::Shared;
+use super::config::RELIST_INTERVAL;
+use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Kind, Object, Watched};
 use super::wire::limit_kind;
@@ -20,27 +20,27 @@ use crate::ledger::{Command, HolderKind, LimitObject, Name, Uid};
 
 /// A message to the driver.
 #[derive(Debug)]
-pub(super) enum Intake {
+pub(super) enum DriverMessage {
     /// A command for the ledger.
-    Happened(Command),
+    Command(Command),
     /// One watch has completed its initial list.
-    FirstList,
+    InitialListDone,
 }
 
 /// Watches one kind in one namespace, or cluster-wide, until the receiver is dropped.
 ///
 /// Relists periodically to recover from lost events, which watch caches have been known to cause.
 pub(super) async fn watch(
-    transport: Shared,
+    transport: SharedTransport,
     kind: Kind,
     scope: Option<Name>,
-    news: Sender<Intake>,
+    driver: Sender<DriverMessage>,
     metrics: Metrics,
 ) {
     let mut first = true;
-    while !news.is_closed() {
+    while !driver.is_closed() {
         // Jitter keeps replicas that started together from relisting at the same time.
-        let relist_at = Instant::now() + RELIST_EVERY.mul_f64(0.75 + fastrand::f64() / 2.0);
+        let relist_at = Instant::now() + RELIST_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0);
         let mut events = transport.watch(kind, scope.as_ref());
         let mut listing = Some(Listing::default());
         loop {
@@ -56,29 +56,31 @@ pub(super) async fn watch(
                     listing = Some(Listing::default());
                     None
                 }
-                Watched::Listed(object) => listing.get_or_insert_default().take(object),
+                Watched::Listed(object) => listing.get_or_insert_default().push(object),
                 Watched::ListEnd => {
                     let listed = listing.take().unwrap_or_default();
                     listed.finish(kind, scope.clone())
                 }
-                Watched::Seen(object) => seen(object),
-                Watched::Gone(object) => gone(object),
+                Watched::Seen(object) => on_applied(object),
+                Watched::Gone(object) => on_deleted(object),
                 Watched::Broken(why) => {
-                    metrics.watch_failed(kind.word());
+                    metrics.record_watch_error(kind.as_str());
                     warn!(?kind, %why, "watch reported an error");
                     // A controller without permission to list Jobs still serves pods and claims.
                     if kind == Kind::Job && std::mem::take(&mut first) {
-                        let _ = news.send(Intake::FirstList).await;
+                        let _ = driver.send(DriverMessage::InitialListDone).await;
                     }
                     continue;
                 }
             };
             if let Some(command) = command
-                && news.send(Intake::Happened(command)).await.is_err()
+                && driver.send(DriverMessage::Command(command)).await.is_err()
             {
                 return;
             }
-            if complete && std::mem::take(&mut first) && news.send(Intake::FirstList).await.is_err()
+            if complete
+                && std::mem::take(&mut first)
+                && driver.send(DriverMessage::InitialListDone).await.is_err()
             {
                 return;
             }
@@ -94,7 +96,7 @@ struct Listing {
 }
 
 impl Listing {
-    fn take(&mut self, object: Object) -> Option<Command> {
+    fn push(&mut self, object: Object) -> Option<Command> {
         match object {
             Object::Limit(limit) => {
                 self.limits.push(*limit);
@@ -104,7 +106,7 @@ impl Listing {
                 self.requests.insert(view.uid.clone());
                 Some(Command::RequestRelisted(view))
             }
-            other => seen(other),
+            other => on_applied(other),
         }
     }
 
@@ -130,7 +132,7 @@ impl Listing {
     }
 }
 
-fn seen(object: Object) -> Option<Command> {
+fn on_applied(object: Object) -> Option<Command> {
     match object {
         Object::Limit(limit) => Some(Command::LimitSeen(limit)),
         Object::Request(view) => Some(Command::RequestSeen(view)),
@@ -142,7 +144,7 @@ fn seen(object: Object) -> Option<Command> {
     }
 }
 
-fn gone(object: Object) -> Option<Command> {
+fn on_deleted(object: Object) -> Option<Command> {
     match object {
         Object::Limit(limit) => Some(Command::LimitDeleted(limit)),
         Object::Request(view) => Some(Command::RequestVanished(view)),

@@ -8,7 +8,7 @@ use std::future::Future;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
-use super::kube_transport::Shared;
+use super::kube_transport::SharedTransport;
 use super::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
     Watched,
@@ -18,7 +18,7 @@ use crate::ledger::{ChildWrite, ClaimDeletion, Name, RequestView, StatusWrite, U
 
 /// The kind of an intercepted write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Write {
+pub(super) enum WriteKind {
     /// A derived limit.
     Child,
     /// A status.
@@ -34,7 +34,7 @@ pub(super) trait Interceptor: Send + Sync + 'static {
     /// Runs `request` or skips it, and returns the server's response or a substitute.
     fn intercept<T: Send>(
         &self,
-        what: Write,
+        kind: WriteKind,
         request: impl Future<Output = Result<T, Failure>> + Send,
     ) -> impl Future<Output = Result<T, Failure>> + Send;
 
@@ -46,7 +46,7 @@ pub(super) trait Interceptor: Send + Sync + 'static {
 
 /// A transport whose writes are intercepted.
 pub(super) struct Intercepted<I> {
-    pub(super) transport: Shared,
+    pub(super) transport: SharedTransport,
     pub(super) interceptor: I,
 }
 
@@ -70,32 +70,32 @@ impl<I: Interceptor> Transport for Intercepted<I> {
 
     async fn write_child(&self, write: &ChildWrite) -> Result<Option<Object>, Failure> {
         let request = self.transport.write_child(write);
-        self.interceptor.intercept(Write::Child, request).await
+        self.interceptor.intercept(WriteKind::Child, request).await
     }
 
     async fn replace_status(&self, write: &StatusWrite) -> Result<Object, Failure> {
         let request = self.transport.replace_status(write);
-        self.interceptor.intercept(Write::Status, request).await
+        self.interceptor.intercept(WriteKind::Status, request).await
     }
 
     async fn patch(
         &self,
         at: &Address,
-        part: Subresource,
+        subresource: Subresource,
         operations: &[PatchOperation],
     ) -> Result<Object, Failure> {
-        let request = self.transport.patch(at, part, operations);
-        self.interceptor.intercept(Write::Patch, request).await
+        let request = self.transport.patch(at, subresource, operations);
+        self.interceptor.intercept(WriteKind::Patch, request).await
     }
 
     async fn delete_claim(&self, deletion: &ClaimDeletion) -> Result<(), Failure> {
         let request = self.transport.delete_claim(deletion);
-        self.interceptor.intercept(Write::Patch, request).await
+        self.interceptor.intercept(WriteKind::Patch, request).await
     }
 
     async fn create_event(&self, event: &NewEvent) -> Result<(), Failure> {
         let request = self.transport.create_event(event);
-        self.interceptor.intercept(Write::Event, request).await
+        self.interceptor.intercept(WriteKind::Event, request).await
     }
 
     async fn page_pods(

@@ -18,15 +18,15 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use super::reach::Reach;
-use super::translate::{self, Guarded, JobWire, LimitWire, PodWire};
+use super::reach::Connectivity;
+use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
     Watched,
 };
 use super::wire::{
-    collection, event_manifest, failure, heeded, is_out_of_service, lease, lease_news, limit_kind,
-    namespace, path, pod_metadata, resource, watched, within,
+    after_retry_delay, collection, event_manifest, failure, is_out_of_service, lease, lease_events,
+    limit_kind, namespace, path, pod_metadata, resource, watched, within,
 };
 use super::{guards, lists, metadata, wire};
 use crate::api::{names, served};
@@ -51,7 +51,7 @@ pub struct KubeTransport {
     clock: ServerClock,
     priority_max: Option<i32>,
     priorities: Priorities,
-    reach: Reach,
+    connectivity: Connectivity,
 }
 
 impl KubeTransport {
@@ -62,7 +62,7 @@ impl KubeTransport {
             clock,
             priority_max,
             priorities: Priorities::default(),
-            reach: Reach::new(),
+            connectivity: Connectivity::new(),
         }
     }
 
@@ -75,8 +75,8 @@ impl KubeTransport {
         body: Option<&B>,
     ) -> Result<T, Failure> {
         match self.send(method, path, body).await? {
-            Ok(answer) => Ok(answer),
-            Err(error) => Err(heeded(error).await),
+            Ok(response) => Ok(response),
+            Err(error) => Err(after_retry_delay(error).await),
         }
     }
 
@@ -89,12 +89,12 @@ impl KubeTransport {
         let is_patch = method == Method::PATCH;
         let content_type = if is_patch { JSON_PATCH } else { JSON };
         let request = apiserver::call(&self.client, method, path, content_type, body);
-        let in_flight = self.reach.sending();
-        let answer = within(REQUEST_TIMEOUT, request).await;
-        if matches!(answer, Ok(Ok(_) | Err(kube::Error::Api(_)))) {
+        let in_flight = self.connectivity.sending();
+        let response = within(REQUEST_TIMEOUT, request).await;
+        if matches!(response, Ok(Ok(_) | Err(kube::Error::Api(_)))) {
             in_flight.responded();
         }
-        answer
+        response
     }
 
     /// Sends a request and parses the response as an object of `kind`.
@@ -172,19 +172,19 @@ impl KubeTransport {
             Some(_) => (Method::PUT, path(at)),
             None => (Method::POST, collection(at)),
         };
-        let answer = self.send(method, &path, Some(&body)).await?;
-        lease(answer.map_err(failure)?)
+        let response = self.send(method, &path, Some(&body)).await?;
+        lease(response.map_err(failure)?)
     }
 
     fn pod(&self, wire: PodWire) -> RequestView {
         translate::pod(wire, self.priority_max)
     }
 
-    fn watch_pods(&self, api: Api<Guarded<PodWire>>) -> BoxStream<'static, Watched> {
-        let own = self.clone();
+    fn watch_pods(&self, api: Api<ParseGuard<PodWire>>) -> BoxStream<'static, Watched> {
+        let this = self.clone();
         watched(
-            lists::watch(api, Config::default().labels(&managed())),
-            move |pod| Ok(Object::Request(Box::new(own.pod(pod.read()?)))),
+            lists::watch(api, Config::default().labels(&managed_selector())),
+            move |pod| Ok(Object::Request(Box::new(this.pod(pod.read()?)))),
         )
     }
 
@@ -199,7 +199,7 @@ impl KubeTransport {
     fn watch_limits(
         &self,
         kind: Kind,
-        api: Api<Guarded<LimitWire>>,
+        api: Api<ParseGuard<LimitWire>>,
     ) -> BoxStream<'static, Watched> {
         let kind = limit_kind(kind);
         watched(lists::watch(api, Config::default()), move |limit| {
@@ -234,7 +234,7 @@ impl Transport for KubeTransport {
 
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
         if kind == Kind::Policy {
-            return within(REQUEST_TIMEOUT, guards::in_force(&self.client)).await?;
+            return within(REQUEST_TIMEOUT, guards::list_enforced(&self.client)).await?;
         }
         if kind == Kind::Job {
             return self.list_jobs(namespace).await;
@@ -247,26 +247,26 @@ impl Transport for KubeTransport {
             };
             return lists::list(&api, None, read).await;
         }
-        let api: Api<Guarded<PodWire>> = self.api(kind, namespace);
-        let read = |pod: Guarded<PodWire>| match pod.read() {
+        let api: Api<ParseGuard<PodWire>> = self.api(kind, namespace);
+        let read = |pod: ParseGuard<PodWire>| match pod.read() {
             Ok(wire) => Some(Object::Request(Box::new(self.pod(wire)))),
             Err(why) => {
                 warn!("{why}");
                 None
             }
         };
-        lists::list(&api, Some(&managed()), read).await
+        lists::list(&api, Some(&managed_selector()), read).await
     }
 
     fn watch(&self, kind: Kind, namespace: Option<&Name>) -> BoxStream<'static, Watched> {
-        let (own, namespace) = (self.clone(), namespace.cloned());
-        self.reach.renewed(move || match kind {
-            Kind::Pod => own.watch_pods(own.api(kind, namespace.as_ref())),
-            Kind::Job => own.watch_jobs(own.api(kind, namespace.as_ref())),
-            Kind::Claim => own.watch_claims(own.api(kind, namespace.as_ref())),
-            Kind::Limit | Kind::Lock => own.watch_limits(kind, own.api(kind, namespace.as_ref())),
+        let (this, namespace) = (self.clone(), namespace.cloned());
+        self.connectivity.restart_after_outage(move || match kind {
+            Kind::Pod => this.watch_pods(this.api(kind, namespace.as_ref())),
+            Kind::Job => this.watch_jobs(this.api(kind, namespace.as_ref())),
+            Kind::Claim => this.watch_claims(this.api(kind, namespace.as_ref())),
+            Kind::Limit | Kind::Lock => this.watch_limits(kind, this.api(kind, namespace.as_ref())),
             Kind::Namespace => {
-                let events = lists::watch_newest(own.api(kind, None), Config::default());
+                let events = lists::watch_newest(this.api(kind, None), Config::default());
                 watched(events, |object| Ok(wire::namespace(object)))
             }
             // Nodes and policies are read on demand, and the Lease has a separate watch.
@@ -335,10 +335,10 @@ impl Transport for KubeTransport {
     async fn patch(
         &self,
         at: &Address,
-        part: Subresource,
+        subresource: Subresource,
         operations: &[PatchOperation],
     ) -> Result<Object, Failure> {
-        let path = match part {
+        let path = match subresource {
             Subresource::Main => path(at),
             Subresource::Status => format!("{}/status", path(at)),
         };
@@ -393,8 +393,8 @@ impl Transport for KubeTransport {
     // schedules its own retries.
     async fn get_lease(&self, at: &Address) -> Result<Option<LeaseObject>, Failure> {
         let (method, body) = (Method::GET, None::<&Value>);
-        let answer = self.send(method, &path(at), body).await?;
-        match answer.map_err(failure) {
+        let response = self.send(method, &path(at), body).await?;
+        match response.map_err(failure) {
             Ok(value) => lease(value).map(Some),
             Err(Failure::NotFound(_)) => Ok(None),
             Err(failure) => Err(failure),
@@ -418,8 +418,9 @@ impl Transport for KubeTransport {
         let api: Api<DynamicObject> = self.api(Kind::Lease, at.namespace.as_ref());
         // The controller's role only grants access to this one Lease.
         let config = Config::default().fields(&format!("metadata.name={}", at.name));
-        self.reach
-            .renewed(move || lease_news(lists::watch_newest(api.clone(), config.clone())))
+        self.connectivity.restart_after_outage(move || {
+            lease_events(lists::watch_newest(api.clone(), config.clone()))
+        })
     }
 
     fn server_micros(&self) -> u64 {
@@ -428,9 +429,9 @@ impl Transport for KubeTransport {
 }
 
 /// Returns the label selector for watched pods and Jobs.
-fn managed() -> String {
+fn managed_selector() -> String {
     format!("{}={}", names::MANAGED, names::MANAGED_VALUE)
 }
 
 /// A transport shared between tasks.
-pub(super) type Shared = Arc<dyn Transport>;
+pub(super) type SharedTransport = Arc<dyn Transport>;

@@ -13,38 +13,38 @@ use super::config::NAMESPACE_SHARE;
 use crate::ledger::Name;
 
 /// The concurrency limit for one class of requests.
-pub(super) struct Lane {
-    all: Arc<Semaphore>,
+pub(super) struct InFlightLimiter {
+    global: Arc<Semaphore>,
     /// Maximum number of in-flight requests per namespace.
     share: usize,
     namespaces: BTreeMap<Name, Arc<Semaphore>>,
 }
 
 /// The semaphores that a request must acquire before it is sent.
-pub(super) struct Turn {
+pub(super) struct InFlightPermit {
     /// The namespace's semaphore comes first, so a request waiting for it holds no global permit.
-    places: Vec<Arc<Semaphore>>,
+    semaphores: Vec<Arc<Semaphore>>,
 }
 
-impl Lane {
+impl InFlightLimiter {
     /// Creates a limiter that allows `capacity` requests in flight.
-    pub(super) fn new(width: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self {
-            all: Arc::new(Semaphore::new(width)),
-            share: (width / NAMESPACE_SHARE).max(1),
+            global: Arc::new(Semaphore::new(capacity)),
+            share: (capacity / NAMESPACE_SHARE).max(1),
             namespaces: BTreeMap::new(),
         }
     }
 
     /// Returns a permit for a request that no webhook can delay, subject only to the global limit.
-    pub(super) fn anywhere(&self) -> Turn {
-        Turn {
-            places: vec![Arc::clone(&self.all)],
+    pub(super) fn unscoped(&self) -> InFlightPermit {
+        InFlightPermit {
+            semaphores: vec![Arc::clone(&self.global)],
         }
     }
 
     /// Returns a permit for a write in `namespace`.
-    pub(super) fn in_namespace(&mut self, namespace: &Name) -> Turn {
+    pub(super) fn in_namespace(&mut self, namespace: &Name) -> InFlightPermit {
         if !self.namespaces.contains_key(namespace) {
             // Evict idle namespaces to keep the map bounded.
             self.namespaces
@@ -54,19 +54,19 @@ impl Lane {
             .namespaces
             .entry(namespace.clone())
             .or_insert_with(|| Arc::new(Semaphore::new(self.share)));
-        Turn {
-            places: vec![Arc::clone(share), Arc::clone(&self.all)],
+        InFlightPermit {
+            semaphores: vec![Arc::clone(share), Arc::clone(&self.global)],
         }
     }
 }
 
-impl Turn {
+impl InFlightPermit {
     /// Waits until the request can be sent. It counts as in flight until the result is dropped.
-    pub(super) async fn comes(self) -> Vec<OwnedSemaphorePermit> {
-        let mut held = Vec::with_capacity(self.places.len());
-        for place in self.places {
+    pub(super) async fn acquire(self) -> Vec<OwnedSemaphorePermit> {
+        let mut held = Vec::with_capacity(self.semaphores.len());
+        for semaphore in self.semaphores {
             // These semaphores are never closed.
-            held.extend(place.acquire_owned().await.ok());
+            held.extend(semaphore.acquire_owned().await.ok());
         }
         held
     }
@@ -80,28 +80,39 @@ mod tests {
 
     #[test]
     fn a_namespace_in_which_everything_hangs_leaves_room_for_all_others() {
-        let mut lane = Lane::new(4 * NAMESPACE_SHARE);
+        let mut limiter = InFlightLimiter::new(4 * NAMESPACE_SHARE);
         let mut hanging = Vec::new();
         let hangs = Name::from("hangs");
-        while let Some(turn) = lane.in_namespace(&hangs).comes().now_or_never() {
-            hanging.push(turn);
+        while let Some(permit) = limiter.in_namespace(&hangs).acquire().now_or_never() {
+            hanging.push(permit);
         }
         assert_eq!(hanging.len(), 4);
-        let others = (0..3).map(|_| lane.in_namespace(&"other".into()).comes().now_or_never());
+        let others = (0..3).map(|_| {
+            limiter
+                .in_namespace(&"other".into())
+                .acquire()
+                .now_or_never()
+        });
         let others: Vec<_> = others.collect();
         assert!(others.iter().all(Option::is_some));
         hanging.pop();
-        assert!(lane.in_namespace(&hangs).comes().now_or_never().is_some());
+        assert!(
+            limiter
+                .in_namespace(&hangs)
+                .acquire()
+                .now_or_never()
+                .is_some()
+        );
     }
 
     #[test]
     fn namespaces_in_which_nothing_is_under_way_are_forgotten() {
-        let mut lane = Lane::new(8);
-        let held = lane.in_namespace(&"busy".into());
+        let mut limiter = InFlightLimiter::new(8);
+        let held = limiter.in_namespace(&"busy".into());
         for name in ["a", "b", "c"] {
-            lane.in_namespace(&name.into());
+            limiter.in_namespace(&name.into());
         }
-        let known: Vec<&str> = lane.namespaces.keys().map(Name::as_str).collect();
+        let known: Vec<&str> = limiter.namespaces.keys().map(Name::as_str).collect();
         assert_eq!(known, ["busy", "c"]);
         drop(held);
     }

@@ -7,8 +7,8 @@
 
 use std::future::Future;
 
-use super::intercepted::{Intercepted, Interceptor, Write};
-use super::kube_transport::Shared;
+use super::intercepted::{Intercepted, Interceptor, WriteKind};
+use super::kube_transport::SharedTransport;
 use super::transport::Failure;
 use crate::election::MandateSeen;
 
@@ -16,7 +16,10 @@ use crate::election::MandateSeen;
 pub(super) struct LeaderOnly(MandateSeen);
 
 /// Wraps a transport so that writes require a mandate.
-pub(super) fn leader_only(transport: Shared, mandate: MandateSeen) -> Intercepted<LeaderOnly> {
+pub(super) fn leader_only(
+    transport: SharedTransport,
+    mandate: MandateSeen,
+) -> Intercepted<LeaderOnly> {
     let interceptor = LeaderOnly(mandate);
     Intercepted {
         transport,
@@ -27,14 +30,14 @@ pub(super) fn leader_only(transport: Shared, mandate: MandateSeen) -> Intercepte
 impl Interceptor for LeaderOnly {
     async fn intercept<T: Send>(
         &self,
-        _what: Write,
+        _kind: WriteKind,
         request: impl Future<Output = Result<T, Failure>> + Send,
     ) -> Result<T, Failure> {
         let mandate = self.0.clone();
         mandate.begun().await;
         tokio::select! {
             biased;
-            answer = request => answer,
+            result = request => result,
             () = mandate.ended() => Err(Failure::Unknown(
                 "leadership expired while the request was in flight".to_owned(),
             )),

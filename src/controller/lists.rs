@@ -18,9 +18,9 @@ use kube::runtime::watcher::{Config, Error, Event};
 use serde::de::DeserializeOwned;
 use tracing::debug;
 
-use super::pace::paced;
+use super::pace::with_backoff;
 use super::transport::Failure;
-use super::wire::{heeded, within};
+use super::wire::{after_retry_delay, within};
 
 /// Timeout for the next page or item of a list.
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,7 +32,7 @@ const WATCH_TIMEOUT_SECONDS: u32 = 60;
 const LIST_END: &str = "k8s.io/initial-events-end";
 
 /// A resource type that can be listed and watched.
-pub(crate) trait Listed:
+pub(crate) trait Listable:
     kube::Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>
     + Clone
     + DeserializeOwned
@@ -42,7 +42,7 @@ pub(crate) trait Listed:
 {
 }
 
-impl<K> Listed for K where
+impl<K> Listable for K where
     K: kube::Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>
         + Clone
         + DeserializeOwned
@@ -56,15 +56,15 @@ impl<K> Listed for K where
 ///
 /// The list may be slightly stale, so an object that is missing from it needs a live read before it
 /// counts as deleted.
-pub(super) fn watch<K: Listed>(
+pub(super) fn watch<K: Listable>(
     api: Api<K>,
-    selected: Config,
+    selector: Config,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let config = selected.clone().timeout(WATCH_TIMEOUT_SECONDS);
+    let config = selector.clone().timeout(WATCH_TIMEOUT_SECONDS);
     let streamed = watcher(api.clone(), config.streaming_lists());
     let mut is_listing = false;
-    let streamed = paced(streamed).take_while(move |event| {
-        let goes_on = match event {
+    let streamed = with_backoff(streamed).take_while(move |event| {
+        let keep_streaming = match event {
             // The previous list was interrupted and this one may be too, for example by the watch
             // timeout. Fall back to pagination.
             Ok(Event::Init) => !std::mem::replace(&mut is_listing, true),
@@ -75,30 +75,30 @@ pub(super) fn watch<K: Listed>(
             }
             Ok(Event::InitApply(_) | Event::Apply(_) | Event::Delete(_)) | Err(_) => true,
         };
-        std::future::ready(goes_on)
+        std::future::ready(keep_streaming)
     });
-    streamed.chain(watch_newest(api, selected)).boxed()
+    streamed.chain(watch_newest(api, selector)).boxed()
 }
 
 /// Like [`watch`], but starts with a paginated list that is as consistent as a read from etcd.
-pub(super) fn watch_newest<K: Listed>(
+pub(super) fn watch_newest<K: Listable>(
     api: Api<K>,
-    selected: Config,
+    selector: Config,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    watch_pages(api, selected, PAGE_SIZE)
+    watch_pages(api, selector, PAGE_SIZE)
 }
 
 /// Like [`watch_newest`], with a custom page size for objects small enough to allow larger pages.
 ///
 /// This is faster than a streaming list, which costs the API server twice the CPU time and finishes
 /// up to a second late.
-pub(crate) fn watch_pages<K: Listed>(
+pub(crate) fn watch_pages<K: Listable>(
     api: Api<K>,
-    selected: Config,
+    selector: Config,
     page_size: u32,
 ) -> BoxStream<'static, watcher::Result<Event<K>>> {
-    let config = selected.timeout(WATCH_TIMEOUT_SECONDS).page_size(page_size);
-    paced(watcher(api, config)).boxed()
+    let config = selector.timeout(WATCH_TIMEOUT_SECONDS).page_size(page_size);
+    with_backoff(watcher(api, config)).boxed()
 }
 
 /// Returns whether `error` means that streaming lists are unsupported or disabled.
@@ -112,7 +112,7 @@ fn is_unsupported(error: &kube::Error) -> bool {
 /// Falls back to pagination if the stream fails, as client-go does. Some servers accept streaming
 /// lists but cannot serve them, for example with etcd older than 3.5.13, and this can surface as
 /// any kind of error.
-pub(super) async fn list<K: Listed, T: Send>(
+pub(super) async fn list<K: Listable, T: Send>(
     api: &Api<K>,
     labels: Option<&str>,
     read: impl Fn(K) -> Option<T> + Send + Sync,
@@ -126,7 +126,7 @@ pub(super) async fn list<K: Listed, T: Send>(
     }
 }
 
-async fn list_stream<K: Listed, T: Send>(
+async fn list_stream<K: Listable, T: Send>(
     api: &Api<K>,
     labels: Option<&str>,
     read: &(impl Fn(K) -> Option<T> + Send + Sync),
@@ -137,7 +137,7 @@ async fn list_stream<K: Listed, T: Send>(
     let mut listed = Vec::new();
     let mut events = match within(LIST_TIMEOUT, api.watch(&params, "")).await? {
         Ok(events) => events.boxed(),
-        Err(error) => return Err(heeded(error).await),
+        Err(error) => return Err(after_retry_delay(error).await),
     };
     loop {
         match within(LIST_TIMEOUT, events.try_next()).await? {
@@ -151,15 +151,15 @@ async fn list_stream<K: Listed, T: Send>(
             }
             Ok(Some(WatchEvent::Bookmark(_) | WatchEvent::Deleted(_))) => {}
             Ok(Some(WatchEvent::Error(status))) => {
-                return Err(heeded(kube::Error::Api(status.boxed())).await);
+                return Err(after_retry_delay(kube::Error::Api(status.boxed())).await);
             }
             Ok(None) => return Err(Failure::Unknown("the list stream ended early".to_owned())),
-            Err(error) => return Err(heeded(error).await),
+            Err(error) => return Err(after_retry_delay(error).await),
         }
     }
 }
 
-async fn list_pages<K: Listed, T: Send>(
+async fn list_pages<K: Listable, T: Send>(
     api: &Api<K>,
     labels: Option<&str>,
     read: &(impl Fn(K) -> Option<T> + Send + Sync),
@@ -170,7 +170,7 @@ async fn list_pages<K: Listed, T: Send>(
     loop {
         let page = match within(LIST_TIMEOUT, api.list(&params)).await? {
             Ok(page) => page,
-            Err(error) => return Err(heeded(error).await),
+            Err(error) => return Err(after_retry_delay(error).await),
         };
         listed.extend(page.items.into_iter().filter_map(read));
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
@@ -216,21 +216,16 @@ mod tests {
     }
 
     /// Returns a mock API that sends these responses in order, then hangs.
-    fn server(answers: &[(u16, String)]) -> Api<DynamicObject> {
-        let answers = Arc::new(Mutex::new(VecDeque::from(answers.to_vec())));
+    fn server(responses: &[(u16, String)]) -> Api<DynamicObject> {
+        let responses = Arc::new(Mutex::new(VecDeque::from(responses.to_vec())));
         let service = tower::service_fn(move |request: Request<Body>| {
-            let answer = answers.lock().unwrap().pop_front();
+            let reply = responses.lock().unwrap().pop_front();
             async move {
-                let Some((code, text)) = answer else {
+                let Some((code, text)) = reply else {
                     return std::future::pending().await;
                 };
-                let asks_for_stream = request.uri().query().unwrap().contains("sendInitialEvents");
-                assert_eq!(
-                    asks_for_stream,
-                    !text.contains("List\""),
-                    "{}",
-                    request.uri()
-                );
+                let is_streaming = request.uri().query().unwrap().contains("sendInitialEvents");
+                assert_eq!(is_streaming, !text.contains("List\""), "{}", request.uri());
                 let mut response = Response::new(Body::from(text.into_bytes()));
                 *response.status_mut() = StatusCode::from_u16(code).unwrap();
                 Ok::<_, std::convert::Infallible>(response)
@@ -247,15 +242,15 @@ mod tests {
     }
 
     /// Renders the events of a watch up to the end of its initial list.
-    async fn shown(answers: &[(u16, String)]) -> String {
-        let mut watch = watch(server(answers), Config::default());
-        let mut shown = String::new();
+    async fn rendered(responses: &[(u16, String)]) -> String {
+        let mut watch = watch(server(responses), Config::default());
+        let mut rendered = String::new();
         loop {
             match watch.next().await.unwrap().unwrap() {
-                Event::Init => shown += "[",
-                Event::InitApply(claim) => shown += &claim.metadata.name.unwrap(),
-                Event::InitDone => return shown + "]",
-                Event::Apply(_) | Event::Delete(_) => panic!("after {shown}"),
+                Event::Init => rendered += "[",
+                Event::InitApply(claim) => rendered += &claim.metadata.name.unwrap(),
+                Event::InitDone => return rendered + "]",
+                Event::Apply(_) | Event::Delete(_) => panic!("after {rendered}"),
             }
         }
     }
@@ -263,14 +258,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_watch_lists_by_stream_or_else_in_pages() {
         let stream = (200, added("a") + &added("b") + &end());
-        assert_eq!(shown(&[stream]).await, "[ab]");
+        assert_eq!(rendered(&[stream]).await, "[ab]");
         let pages = [(200, page("a", "more")), (200, page("b", ""))];
         let without = [vec![unsupported()], pages.to_vec()].concat();
-        assert_eq!(shown(&without).await, "[ab]");
+        assert_eq!(rendered(&without).await, "[ab]");
         // An interrupted streaming list is not retried.
         let broken = (200, added("a"));
         let broken = [vec![broken.clone(), broken], pages.to_vec()].concat();
-        assert_eq!(shown(&broken).await, "[a[ab]");
+        assert_eq!(rendered(&broken).await, "[a[ab]");
     }
 
     /// Returns a stream that starts and then fails, as with an old etcd.
@@ -283,26 +278,26 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_list_is_complete_or_an_error() {
-        let listed = async |answers: Vec<(u16, String)>| {
+        let listed = async |responses: Vec<(u16, String)>| {
             let name = |claim: DynamicObject| claim.metadata.name;
-            let names = list(&server(&answers), None, name).await;
+            let names = list(&server(&responses), None, name).await;
             names.map(|names| names.concat())
         };
         let stream = (200, added("a") + &added("b") + &end());
         assert_eq!(listed(vec![stream]).await.unwrap(), "ab");
         let pages = [(200, page("a", "more")), (200, page("b", ""))];
         let broken = (200, added("x"));
-        for answer in [unsupported(), failing(), broken.clone()] {
-            let answers = [vec![answer], pages.to_vec()].concat();
-            assert_eq!(listed(answers).await.unwrap(), "ab");
+        for reply in [unsupported(), failing(), broken.clone()] {
+            let responses = [vec![reply], pages.to_vec()].concat();
+            assert_eq!(listed(responses).await.unwrap(), "ab");
         }
         assert!(listed(vec![broken, pages[0].clone()]).await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_watch_whose_stream_fails_lists_in_pages() {
-        let answers = [failing(), failing(), (200, page("a", ""))];
-        let mut watch = watch(server(&answers), Config::default());
+        let responses = [failing(), failing(), (200, page("a", ""))];
+        let mut watch = watch(server(&responses), Config::default());
         let mut listed = Vec::new();
         loop {
             match watch.next().await.unwrap() {

@@ -7,7 +7,7 @@ use kube::core::Request;
 
 use super::lists::{LIST_TIMEOUT, PAGE_SIZE};
 use super::transport::Failure;
-use super::wire::{heeded, within};
+use super::wire::{after_retry_delay, within};
 use crate::apiserver;
 
 /// Objects per page.
@@ -42,12 +42,12 @@ pub(super) async fn page(
                 return read.map_err(|error| Failure::Unknown(error.to_string()));
             }
             Ok(None) => params.limit = Some(PAGE_SIZE),
-            Err(error) => match newer_token(&error).filter(|_| !is_exchanged) {
+            Err(error) => match replacement_token(&error).filter(|_| !is_exchanged) {
                 Some(token) => {
                     params.continue_token = Some(token);
                     is_exchanged = true;
                 }
-                None => return Err(heeded(error).await),
+                None => return Err(after_retry_delay(error).await),
             },
         }
     }
@@ -71,7 +71,7 @@ async fn page_text(
 }
 
 /// Extracts the replacement continue token from a 410 response.
-fn newer_token(error: &kube::Error) -> Option<String> {
+fn replacement_token(error: &kube::Error) -> Option<String> {
     let kube::Error::Api(status) = error else {
         return None;
     };
@@ -88,12 +88,12 @@ mod tests {
     use super::*;
 
     /// Returns a mock client whose responses depend on the page size and continue token.
-    fn pods(answer: fn(&str, Option<&str>) -> (u16, String)) -> Client {
+    fn pods(respond: fn(&str, Option<&str>) -> (u16, String)) -> Client {
         let service = tower::service_fn(move |request: Request<Body>| {
             let query = request.uri().query().unwrap().to_owned();
             let value = |key| query.split('&').find_map(|it| it.strip_prefix(key));
-            let (code, said) = answer(value("limit=").unwrap(), value("continue="));
-            let mut response = Response::new(Body::from(said.into_bytes()));
+            let (code, body) = respond(value("limit=").unwrap(), value("continue="));
+            let mut response = Response::new(Body::from(body.into_bytes()));
             *response.status_mut() = StatusCode::from_u16(code).unwrap();
             std::future::ready(Ok::<_, std::convert::Infallible>(response))
         });

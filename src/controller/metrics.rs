@@ -23,8 +23,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::error;
 
-use self::limits::{Limits, Picture};
-use super::refusals::Refusals;
+use self::limits::{GaugeSnapshot, LimitCollector};
+use super::refusals::AdmissionDenials;
 use super::transport::Failure;
 use crate::ledger::{Ledger, Span, Stats};
 
@@ -43,9 +43,9 @@ const HOLD_BUCKETS: [f64; 13] = [
 ];
 
 /// How long a scrape waits for the driver before serving the last known gauges.
-const SCRAPE_PATIENCE: Duration = Duration::from_secs(1);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long scrapes reuse the same gauges, which are expensive to compute with many limits.
-const GAUGES_SHARED: Duration = Duration::from_millis(500);
+const GAUGE_TTL: Duration = Duration::from_millis(500);
 
 /// Labels of the `api_writes` counter.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -64,82 +64,82 @@ struct KindLabel {
 type ReadStat = fn(&Stats) -> u64;
 
 /// Describes a counter exported from the ledger's [`Stats`].
-struct Counted {
+struct StatCounter {
     name: &'static str,
     help: &'static str,
     read: ReadStat,
 }
 
-const fn counted(name: &'static str, help: &'static str, read: ReadStat) -> Counted {
-    Counted { name, help, read }
+const fn stat_counter(name: &'static str, help: &'static str, read: ReadStat) -> StatCounter {
+    StatCounter { name, help, read }
 }
 
-const COUNTED: [Counted; 15] = [
-    counted("claims_revoked", "Attempts to revoke a claim", |it| {
+const STAT_COUNTERS: [StatCounter; 15] = [
+    stat_counter("claims_revoked", "Attempts to revoke a claim", |it| {
         it.claims_revoked
     }),
-    counted(
+    stat_counter(
         "leases_shortened",
         "Claims granted a shorter lease than requested because of a limit's leaseDurationSeconds",
         |it| it.leases_shortened,
     ),
-    counted("grants", "Grants", |it| it.grants),
-    counted(
+    stat_counter("grants", "Grants", |it| it.grants),
+    stat_counter(
         "adoptions",
         "Running pods that were discovered and counted as holders",
         |it| it.adoptions,
     ),
-    counted(
+    stat_counter(
         "aborts",
         "Grants that were cancelled, for example because the pod was edited",
         |it| it.aborts,
     ),
-    counted(
+    stat_counter(
         "status_conflicts",
         "Status writes that were retried because the object had changed",
         |it| it.conflicts,
     ),
-    counted(
+    stat_counter(
         "status_invalid",
         "Status writes rejected by a validation rule",
         |it| it.invalid,
     ),
-    counted(
+    stat_counter(
         "unknown_outcomes",
         "Writes that got no response. The controller checks whether they were applied",
         |it| it.unknown,
     ),
-    counted(
+    stat_counter(
         "patches_refused",
         "Rejected pod patches, usually caused by another admission policy",
         |it| it.reveals_refused,
     ),
-    counted(
+    stat_counter(
         "events_held_back",
         "Events suppressed to limit the load on the API server",
         |it| it.events_held_back,
     ),
-    counted(
+    stat_counter(
         "requests_beyond_bound",
         "Pods and claims waiting outside the queue because the controller's memory limit for requests was reached",
         |it| it.requests_beyond_bound,
     ),
-    counted(
+    stat_counter(
         "tokens_disbelieved",
         "Fencing tokens that were ignored as implausible",
         |it| it.tokens_disbelieved,
     ),
-    counted(
+    stat_counter(
         "recounts",
         "Limits and locks that started granting after their running pods were counted",
         |it| it.recounts,
     ),
-    counted(
+    stat_counter(
         "pasts_restored",
         "Objects that reverted to an older version on the API server, which indicates a restored backup",
         |it| it.pasts_restored,
     ),
-    counted(
+    stat_counter(
         "gone_while_held",
         "Limits and locks that were deleted while pods held them",
         |it| it.gone_while_held,
@@ -147,7 +147,7 @@ const COUNTED: [Counted; 15] = [
 ];
 
 /// Values of the `kind` label of the `releases` counter, each with its accessor.
-const RELEASED: [(&str, ReadStat); 4] = [
+const RELEASE_KINDS: [(&str, ReadStat); 4] = [
     ("confirmed", |it| it.releases_confirmed),
     ("presumed", |it| it.releases_presumed),
     ("forced", |it| it.releases_forced),
@@ -156,17 +156,17 @@ const RELEASED: [(&str, ReadStat); 4] = [
 
 /// The metrics of one controller.
 #[derive(Clone)]
-pub(super) struct Metrics(Arc<Inner>);
+pub(super) struct Metrics(Arc<MetricsState>);
 
-struct Inner {
+struct MetricsState {
     registry: Registry,
     /// Time of the latest gauge request from a scrape. `measured` is the latest such request that
     /// the driver has served.
-    asked: watch::Sender<Option<Instant>>,
+    gauge_requests: watch::Sender<Option<Instant>>,
     measured: watch::Sender<Option<Instant>>,
     last: Mutex<Stats>,
-    limits: Limits,
-    endless: Counter,
+    limits: LimitCollector,
+    reconcile_loops: Counter,
     requests: Gauge,
     leader: Gauge,
     unguarded: Gauge,
@@ -174,35 +174,35 @@ struct Inner {
     wait_seconds: Histogram,
     hold_seconds: Histogram,
     /// Parallel to [`STAT_COUNTERS`].
-    counted: [Counter; COUNTED.len()],
+    stat_counters: [Counter; STAT_COUNTERS.len()],
     releases: Family<KindLabel, Counter>,
     events_dropped: Counter,
     watch_errors: Family<KindLabel, Counter>,
     writes: Family<WriteLabels, Counter>,
-    refusals: Refusals,
+    denials: AdmissionDenials,
 }
 
 impl Metrics {
     pub(super) fn new() -> Self {
-        let mut inner = Inner {
+        let mut inner = MetricsState {
             registry: Registry::with_prefix("sluice"),
-            asked: watch::Sender::default(),
+            gauge_requests: watch::Sender::default(),
             measured: watch::Sender::default(),
             last: Mutex::default(),
-            limits: Limits::default(),
-            endless: Counter::default(),
+            limits: LimitCollector::default(),
+            reconcile_loops: Counter::default(),
             requests: Gauge::default(),
             leader: Gauge::default(),
             unguarded: Gauge::default(),
             epoch: Gauge::default(),
             wait_seconds: Histogram::new(WAIT_BUCKETS),
             hold_seconds: Histogram::new(HOLD_BUCKETS),
-            counted: std::array::from_fn(|_| Counter::default()),
+            stat_counters: std::array::from_fn(|_| Counter::default()),
             releases: Family::default(),
             events_dropped: Counter::default(),
             watch_errors: Family::default(),
             writes: Family::default(),
-            refusals: Refusals::default(),
+            denials: AdmissionDenials::default(),
         };
         inner.register();
         Self(Arc::new(inner))
@@ -212,24 +212,24 @@ impl Metrics {
     /// unresponsive.
     pub(super) async fn scrape(&self) -> String {
         let now = Instant::now();
-        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| now < at + GAUGES_SHARED);
-        self.0.asked.send_if_modified(|asked| {
-            let is_due = !is_recent(asked);
+        let is_recent = |at: &Option<Instant>| at.is_some_and(|at| now < at + GAUGE_TTL);
+        self.0.gauge_requests.send_if_modified(|gauge_requests| {
+            let is_due = !is_recent(gauge_requests);
             if is_due {
-                *asked = Some(now);
+                *gauge_requests = Some(now);
             }
             is_due
         });
         let mut measured = self.0.measured.subscribe();
         // If the driver is busy or hung, serve the last known gauges. `/healthz` reports a hung
         // driver.
-        let _ = tokio::time::timeout(SCRAPE_PATIENCE, measured.wait_for(is_recent)).await;
+        let _ = tokio::time::timeout(SCRAPE_TIMEOUT, measured.wait_for(is_recent)).await;
         self.render()
     }
 
     /// Returns a receiver that is notified when a scrape needs fresh gauges.
-    pub(super) fn asked(&self) -> watch::Receiver<Option<Instant>> {
-        self.0.asked.subscribe()
+    pub(super) fn gauge_requests(&self) -> watch::Receiver<Option<Instant>> {
+        self.0.gauge_requests.subscribe()
     }
 
     fn render(&self) -> String {
@@ -240,8 +240,8 @@ impl Metrics {
     }
 
     /// Counts a write by kind and outcome.
-    pub(super) fn wrote<T>(&self, kind: &'static str, answer: &Result<T, Failure>) {
-        let outcome = match answer {
+    pub(super) fn record_write<T>(&self, kind: &'static str, result: &Result<T, Failure>) {
+        let outcome = match result {
             Ok(_) => "applied",
             Err(Failure::NotFound(_)) => "not_found",
             Err(Failure::Conflict(_)) => "conflict",
@@ -250,25 +250,25 @@ impl Metrics {
             Err(Failure::Busy(_)) => "busy",
             Err(Failure::Unknown(_)) => "unknown",
         };
-        if let Err(Failure::Invalid(message) | Failure::Refused(message)) = answer {
-            self.0.refusals.note(kind, message);
+        if let Err(Failure::Invalid(message) | Failure::Refused(message)) = result {
+            self.0.denials.record(kind, message);
         }
         let labels = WriteLabels { kind, outcome };
         self.0.writes.get_or_create(&labels).inc();
     }
 
     /// Counts a watch error, or a watched object that failed to parse.
-    pub(super) fn watch_failed(&self, kind: &'static str) {
+    pub(super) fn record_watch_error(&self, kind: &'static str) {
         self.0.watch_errors.get_or_create(&KindLabel { kind }).inc();
     }
 
     /// Counts an event dropped because the event queue was full.
-    pub(super) fn dropped_event(&self) {
+    pub(super) fn record_dropped_event(&self) {
         self.0.events_dropped.inc();
     }
 
     /// Adds the ledger's statistics accumulated since the previous call.
-    pub(super) fn count(&self, ledger: &mut Ledger) {
+    pub(super) fn record_stats(&self, ledger: &mut Ledger) {
         let stats = ledger.take_stats();
         let inner = &self.0;
         let mut last = inner.last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -280,56 +280,56 @@ impl Metrics {
             inner.wait_seconds.observe(seconds(wait));
         }
         for object in &stats.endless {
-            inner.endless.inc();
+            inner.reconcile_loops.inc();
             error!(%object, "reconcile loop detected; suspending this object for one minute (others are unaffected). This is a bug in Sluice; please report it with this log");
         }
         for hold in &stats.holds {
             inner.hold_seconds.observe(seconds(hold));
         }
-        for (counter, of) in inner.counted.iter().zip(&COUNTED) {
-            add(counter, of.read);
+        for (counter, stat) in inner.stat_counters.iter().zip(&STAT_COUNTERS) {
+            add(counter, stat.read);
         }
-        for (kind, read) in RELEASED {
+        for (kind, read) in RELEASE_KINDS {
             add(&inner.releases.get_or_create(&KindLabel { kind }), read);
         }
         *last = stats;
     }
 
     /// Updates the `leader` and `epoch` gauges. Being the leader requires an unexpired mandate.
-    pub(super) fn lead(&self, ledger: &Ledger, mandated: bool) {
+    pub(super) fn set_leadership(&self, ledger: &Ledger, has_mandate: bool) {
         let epoch = ledger.epoch().unwrap_or_default();
-        self.0.leader.set(i64::from(ledger.leads() && mandated));
+        self.0.leader.set(i64::from(ledger.leads() && has_mandate));
         self.0.epoch.set(i64::try_from(epoch.0).unwrap_or(i64::MAX));
     }
 
     /// Updates the gauges from the ledger if a scrape is waiting for them.
-    pub(super) fn measure_if_asked(&self, ledger: &Ledger, mandated: bool) {
-        let asked = *self.0.asked.borrow();
-        if *self.0.measured.borrow() < asked {
-            self.measure(ledger, mandated);
-            self.0.measured.send_replace(asked);
+    pub(super) fn update_gauges_if_requested(&self, ledger: &Ledger, has_mandate: bool) {
+        let gauge_requests = *self.0.gauge_requests.borrow();
+        if *self.0.measured.borrow() < gauge_requests {
+            self.update_gauges(ledger, has_mandate);
+            self.0.measured.send_replace(gauge_requests);
         }
     }
 
-    fn measure(&self, ledger: &Ledger, mandated: bool) {
+    fn update_gauges(&self, ledger: &Ledger, has_mandate: bool) {
         let requests = i64::try_from(ledger.requests_len()).unwrap_or(i64::MAX);
         self.0.requests.set(requests);
-        self.lead(ledger, mandated);
+        self.set_leadership(ledger, has_mandate);
         self.0.unguarded.set(i64::from(ledger.is_unguarded()));
         // Only the leader exports limits; otherwise sums across replicas would count each limit
         // several times.
-        let picture = ledger.leads().then(|| Picture::of(ledger));
-        self.0.limits.show(picture.unwrap_or_default());
+        let snapshot = ledger.leads().then(|| GaugeSnapshot::from_ledger(ledger));
+        self.0.limits.publish(snapshot.unwrap_or_default());
     }
 }
 
-impl Inner {
+impl MetricsState {
     fn register(&mut self) {
         let registry = &mut self.registry;
         registry.register_collector(Box::new(self.limits.clone()));
-        for (counter, of) in self.counted.iter().zip(&COUNTED) {
-            registry.register(of.name, of.help, counter.clone());
-            if of.name == "recounts" {
+        for (counter, stat) in self.stat_counters.iter().zip(&STAT_COUNTERS) {
+            registry.register(stat.name, stat.help, counter.clone());
+            if stat.name == "recounts" {
                 let help = "Deprecated name of sluice_recounts_total";
                 registry.register("fences", help, counter.clone());
             }
@@ -337,7 +337,7 @@ impl Inner {
         registry.register(
             "endless_looks",
             "Pods and limits suspended for one minute because of a reconcile loop. This is a bug in Sluice; please report it with the log",
-            self.endless.clone(),
+            self.reconcile_loops.clone(),
         );
         registry.register(
             "requests",
@@ -391,6 +391,6 @@ impl Inner {
             "Writes to the API server by outcome: applied, conflict, refused, invalid, not_found, busy (API server overloaded), unknown (no response)",
             self.writes.clone(),
         );
-        self.refusals.register(registry);
+        self.denials.register(registry);
     }
 }

@@ -11,30 +11,30 @@ use crate::apiserver::retry_after;
 use crate::backoff::Backoff;
 
 /// Initial backoff, doubled after each further failure.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum backoff. Grants may resume up to this long after an API server outage ends.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Maximum backoff after a 403, which persists until an operator changes a role.
-const FORBIDDEN_PAUSE_MAX: Duration = Duration::from_secs(10);
+const FORBIDDEN_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// Backoff state of a failing watch. There is no jitter because only one controller is active.
-struct Pauses {
+struct WatchBackoff {
     failed: Backoff,
     forbidden: Backoff,
 }
 
-impl Pauses {
+impl WatchBackoff {
     fn new() -> Self {
         Self {
-            failed: Backoff::new(PAUSE_MIN, PAUSE_MAX),
-            forbidden: Backoff::new(PAUSE_MIN, FORBIDDEN_PAUSE_MAX),
+            failed: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
+            forbidden: Backoff::new(BACKOFF_MIN, FORBIDDEN_BACKOFF_MAX),
         }
     }
 
-    fn after(&mut self, error: &Error) -> Duration {
+    fn next_delay(&mut self, error: &Error) -> Duration {
         let status = status(error);
-        if let Some(asked) = status.and_then(retry_after) {
-            return asked;
+        if let Some(retry_delay) = status.and_then(retry_after) {
+            return retry_delay;
         }
         match status {
             Some(status) if status.code == 403 => self.forbidden.pause(0.5),
@@ -55,25 +55,25 @@ fn status(error: &Error) -> Option<&Status> {
 
 /// Adds a delay after each error, which grows until an attempt succeeds. kube's own backoff resets
 /// at the start of every attempt.
-pub(super) fn paced<K: Send>(
+pub(super) fn with_backoff<K: Send>(
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,
 ) -> impl Stream<Item = watcher::Result<Event<K>>> + Send {
-    let begin = (Box::pin(events), Pauses::new(), Duration::ZERO);
-    stream::unfold(begin, async |(mut events, mut pauses, pause)| {
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
+    let initial = (Box::pin(events), WatchBackoff::new(), Duration::ZERO);
+    stream::unfold(initial, async |(mut events, mut backoff, delay)| {
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
         }
         let event = events.next().await?;
-        let pause = match &event {
-            Err(error) => pauses.after(error),
+        let delay = match &event {
+            Err(error) => backoff.next_delay(error),
             // A new attempt has started but not yet succeeded, so do not reset the backoff.
             Ok(Event::Init) => Duration::ZERO,
             Ok(_) => {
-                pauses = Pauses::new();
+                backoff = WatchBackoff::new();
                 Duration::ZERO
             }
         };
-        Some((event, (events, pauses, pause)))
+        Some((event, (events, backoff, delay)))
     })
 }
 
@@ -84,28 +84,28 @@ mod tests {
 
     use super::*;
 
-    fn answered(code: u16) -> watcher::Result<Event<()>> {
+    fn failed_with(code: u16) -> watcher::Result<Event<()>> {
         let status = json!({"code": code, "details": {"retryAfterSeconds": 7}});
         let status = serde_json::from_value(status).unwrap();
         Err(Error::InitialListFailed(kube::Error::Api(status)))
     }
 
     /// Returns the delay before each event, in milliseconds.
-    async fn pauses(events: Vec<watcher::Result<Event<()>>>) -> Vec<u128> {
-        let mut events = std::pin::pin!(paced(stream::iter(events)));
-        let mut pauses = Vec::new();
+    async fn delays(events: Vec<watcher::Result<Event<()>>>) -> Vec<u128> {
+        let mut events = std::pin::pin!(with_backoff(stream::iter(events)));
+        let mut delays = Vec::new();
         let mut last = Instant::now();
         while events.next().await.is_some() {
-            pauses.push(last.elapsed().as_millis());
+            delays.push(last.elapsed().as_millis());
             last = Instant::now();
         }
-        pauses
+        delays
     }
 
     /// Returns the delays, in milliseconds, for a watch whose attempts all fail with `code`.
     async fn after_attempts(code: u16) -> Vec<u128> {
-        let attempts = (0..8).flat_map(|_| [Ok(Event::Init), answered(code)]);
-        let all = pauses(attempts.collect()).await;
+        let attempts = (0..8).flat_map(|_| [Ok(Event::Init), failed_with(code)]);
+        let all = delays(attempts.collect()).await;
         all.into_iter().step_by(2).skip(1).collect()
     }
 
@@ -117,12 +117,12 @@ mod tests {
         assert_eq!(forbidden, [100, 200, 400, 800, 1600, 3200, 6400]);
         assert_eq!(after_attempts(429).await, [7000; 7]);
         let success = vec![
-            answered(500),
-            answered(500),
+            failed_with(500),
+            failed_with(500),
             Ok(Event::InitDone),
-            answered(500),
+            failed_with(500),
             Ok(Event::Init),
         ];
-        assert_eq!(pauses(success).await, [0, 100, 200, 0, 100]);
+        assert_eq!(delays(success).await, [0, 100, 200, 0, 100]);
     }
 }

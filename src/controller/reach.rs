@@ -19,14 +19,14 @@ const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 /// Tracks whether the API server is responding.
 #[derive(Clone, Debug)]
-pub(super) struct Reach {
-    state: Arc<Mutex<State>>,
+pub(super) struct Connectivity {
+    state: Arc<Mutex<ConnectivityState>>,
     /// Number of outages that have ended.
     outages: Arc<watch::Sender<u64>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ConnectivityState {
     last_response: Option<Instant>,
     /// Send time of the first request that has failed since the last response.
     failing_since: Option<Instant>,
@@ -35,18 +35,18 @@ struct State {
 /// A guard for an in-flight request. Dropping it without a response counts as a failure, since
 /// callers also cancel requests with their own timeouts.
 pub(super) struct InFlight<'a> {
-    reach: &'a Reach,
+    connectivity: &'a Connectivity,
     sent: Instant,
 }
 
 impl InFlight<'_> {
     /// Records a response, which may be an error status.
     pub(super) fn responded(self) {
-        let mut state = self.reach.state();
+        let mut state = self.connectivity.state();
         state.last_response = Some(Instant::now());
         let was_outage = |since: Instant| since.elapsed() >= OUTAGE_MIN;
         if state.failing_since.take().is_some_and(was_outage) {
-            let outages = &self.reach.outages;
+            let outages = &self.connectivity.outages;
             outages.send_modify(|count| *count = count.wrapping_add(1));
         }
         drop(state);
@@ -56,7 +56,7 @@ impl InFlight<'_> {
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        let mut state = self.reach.state();
+        let mut state = self.connectivity.state();
         // One request can hang, in a webhook for example, while the server responds to others.
         let since = state
             .last_response
@@ -65,7 +65,7 @@ impl Drop for InFlight<'_> {
     }
 }
 
-impl Reach {
+impl Connectivity {
     pub(super) fn new() -> Self {
         Self {
             state: Arc::default(),
@@ -73,20 +73,20 @@ impl Reach {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ConnectivityState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a request is being sent.
     pub(super) fn sending(&self) -> InFlight<'_> {
         InFlight {
-            reach: self,
+            connectivity: self,
             sent: Instant::now(),
         }
     }
 
     /// Returns a stream that recreates `watch` after each outage.
-    pub(super) fn renewed<T: Send + 'static>(
+    pub(super) fn restart_after_outage<T: Send + 'static>(
         &self,
         watch: impl Fn() -> BoxStream<'static, T> + Send + 'static,
     ) -> BoxStream<'static, T> {
@@ -108,10 +108,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn watches_begin_anew_after_an_outage_and_not_after_a_lost_answer() {
-        let reach = Reach::new();
-        let begun = AtomicU32::new(0);
-        let mut watch = reach.renewed(move || {
-            let number = begun.fetch_add(1, Ordering::Relaxed);
+        let connectivity = Connectivity::new();
+        let starts = AtomicU32::new(0);
+        let mut watch = connectivity.restart_after_outage(move || {
+            let number = starts.fetch_add(1, Ordering::Relaxed);
             // Yields one item, then stays pending.
             stream::once(async move { number })
                 .chain(stream::pending())
@@ -123,27 +123,27 @@ mod tests {
             assert!(silent.is_err(), "{silent:?}");
         };
         // One response is lost.
-        drop(reach.sending());
+        drop(connectivity.sending());
         assert_no_restart(1).await;
-        reach.sending().responded();
+        connectivity.sending().responded();
         // One response is slow.
-        let slow = reach.sending();
+        let slow = connectivity.sending();
         assert_no_restart(10).await;
         slow.responded();
         // One request hangs while others succeed.
-        let hanging = reach.sending();
+        let hanging = connectivity.sending();
         for _ in 0..15 {
             assert_no_restart(1).await;
-            reach.sending().responded();
+            connectivity.sending().responded();
         }
         drop(hanging);
-        reach.sending().responded();
+        connectivity.sending().responded();
         assert_no_restart(60).await;
         // The only request is cancelled after seven seconds, and the next one succeeds immediately.
-        let cancelled = reach.sending();
+        let cancelled = connectivity.sending();
         assert_no_restart(7).await;
         drop(cancelled);
-        reach.sending().responded();
+        connectivity.sending().responded();
         assert_eq!(watch.next().await, Some(1));
     }
 }

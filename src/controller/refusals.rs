@@ -17,53 +17,59 @@ use tracing::warn;
 const NAMES_MAX: usize = 50;
 /// Minimum interval between log lines per policy or webhook, since a denied request is retried
 /// repeatedly.
-const LOGGED_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Labels identifying the policy or webhook that denied a write.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Refuser {
+struct DenialLabels {
     by: String,
 }
 
 /// Denial counters and log timestamps, by policy or webhook name.
 #[derive(Clone, Default)]
-pub(super) struct Refusals {
-    counted: Family<Refuser, Counter>,
-    logged: Arc<Mutex<BTreeMap<String, Instant>>>,
+pub(super) struct AdmissionDenials {
+    counters: Family<DenialLabels, Counter>,
+    last_logged: Arc<Mutex<BTreeMap<String, Instant>>>,
 }
 
-impl Refusals {
+impl AdmissionDenials {
     pub(super) fn register(&self, registry: &mut Registry) {
         // Export a series from the start, so that alert rules can tell zero from not scraped.
-        drop(self.counted.get_or_create(&Refuser { by: String::new() }));
+        drop(
+            self.counters
+                .get_or_create(&DenialLabels { by: String::new() }),
+        );
         registry.register(
             "refusals",
             "Writes denied by an admission policy or webhook, by its name. Names beyond the first 50 are summed as _others",
-            self.counted.clone(),
+            self.counters.clone(),
         );
     }
 
     /// Records a failed write if `message` is an admission denial, which most failures are not.
-    pub(super) fn note(&self, kind: &'static str, message: &str) {
-        let Some(name) = refuser(message) else {
+    pub(super) fn record(&self, kind: &'static str, message: &str) {
+        let Some(name) = denied_by(message) else {
             return;
         };
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_known = logged.contains_key(name) || logged.len() < NAMES_MAX;
+        let mut last_logged = self
+            .last_logged
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let is_known = last_logged.contains_key(name) || last_logged.len() < NAMES_MAX;
         let name = if is_known { name } else { "_others" };
         let now = Instant::now();
-        let last = logged.get(name).copied();
-        if last.is_none_or(|last| now.duration_since(last) >= LOGGED_EVERY) {
-            logged.insert(name.to_owned(), now);
+        let last = last_logged.get(name).copied();
+        if last.is_none_or(|last| now.duration_since(last) >= LOG_INTERVAL) {
+            last_logged.insert(name.to_owned(), now);
             warn!(by = name, kind, error = %message, "an admission policy or webhook denied a write by Sluice");
         }
         let by = name.to_owned();
-        self.counted.get_or_create(&Refuser { by }).inc();
+        self.counters.get_or_create(&DenialLabels { by }).inc();
     }
 }
 
 /// Extracts the policy or webhook name from the API server's denial message.
-fn refuser(message: &str) -> Option<&str> {
+fn denied_by(message: &str) -> Option<&str> {
     let quoted = |before: &str, quote: char| {
         let (_, rest) = message.split_once(before)?;
         Some(rest.split_once(quote)?.0)
@@ -75,7 +81,7 @@ fn refuser(message: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use super::refuser;
+    use super::denied_by;
 
     #[test]
     fn the_policy_or_webhook_is_found_in_the_words_of_the_server() {
@@ -102,7 +108,7 @@ mod tests {
             ),
             ("Operation cannot be fulfilled on pods \"a\"", None),
         ] {
-            assert_eq!(refuser(message), name, "{message}");
+            assert_eq!(denied_by(message), name, "{message}");
         }
     }
 }

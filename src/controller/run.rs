@@ -16,9 +16,9 @@ use super::candidacy::{self, Candidacy};
 use super::config::{Config, DRAIN_TIMEOUT, Election, INBOX_MAX, RELEASE_TIMEOUT, TERMS_MAX};
 use super::driver::Driver;
 use super::execute::Executor;
-use super::http_server::{self, Answers, Endpoint, Served};
-use super::intake::{self, Intake};
-use super::kube_transport::Shared;
+use super::http_server::{self, Endpoint, EndpointState, ServerHandle};
+use super::intake::{self, DriverMessage};
+use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::transport::{Kind, Transport};
 use super::{crds, events, faults, guards, leader_only, sweep};
@@ -58,63 +58,78 @@ pub async fn run(
     transport: impl Transport,
     stop: watch::Receiver<bool>,
 ) -> Result<(), RunError> {
-    let transport: Shared = faults::faulty(Arc::new(transport));
+    let transport: SharedTransport = faults::with_faults(Arc::new(transport));
     let scopes = scopes(&config.namespaces);
     let process = config.process.unwrap_or_else(random_id);
     info!(%process, namespaces = ?config.namespaces, "starting");
     let metrics = Metrics::new();
-    let (ready, ready_seen) = watch::channel(false);
-    let (needed, needed_seen) = watch::channel(0);
+    let (ready, ready_rx) = watch::channel(false);
+    let (required_epoch, required_epoch_rx) = watch::channel(0);
     let heartbeat = Heartbeat::begin();
-    let begin = |election: &Election| {
-        let (heart, warm) = (heartbeat.clone(), ready_seen.clone());
-        Candidacy::begin(election, &process, &transport, heart, warm, needed_seen)
+    let start_candidacy = |election: &Election| {
+        let (heart, warm) = (heartbeat.clone(), ready_rx.clone());
+        Candidacy::start(
+            election,
+            &process,
+            &transport,
+            heart,
+            warm,
+            required_epoch_rx,
+        )
     };
-    let candidacy = config.election.as_ref().map(begin);
+    let candidacy = config.election.as_ref().map(start_candidacy);
     let transport = with_mandate(transport, candidacy.as_ref());
     let mut tasks = JoinSet::new();
-    let answers = Answers {
+    let endpoint_state = EndpointState {
         metrics: metrics.clone(),
-        ready: ready_seen,
+        ready: ready_rx,
         also_ready: config.also_ready,
         heartbeat: heartbeat.clone(),
     };
-    let _served = [
-        serve(Endpoint::Metrics, config.metrics_address, &answers)?,
-        serve(Endpoint::Health, config.health_address, &answers)?,
+    let _servers = [
+        serve(Endpoint::Metrics, config.metrics_address, &endpoint_state)?,
+        serve(Endpoint::Health, config.health_address, &endpoint_state)?,
     ];
-    let (sender, news) = mpsc::channel(INBOX_MAX);
-    let lists_missing = start_intake(&mut tasks, &transport, &scopes, &sender, &metrics);
-    let (lane, waiting_events) = events::lane(metrics.clone());
+    let (sender, inbox) = mpsc::channel(INBOX_MAX);
+    let pending_lists = start_watches(&mut tasks, &transport, &scopes, &sender, &metrics);
+    let (event_sender, event_rx) = events::queue(metrics.clone());
     tasks.spawn(events::send(
         Arc::clone(&transport),
-        waiting_events,
+        event_rx,
         metrics.clone(),
     ));
     let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
-    let (terms, terms_begun) = mpsc::channel(TERMS_MAX);
+    let (terms, terms_rx) = mpsc::channel(TERMS_MAX);
     if let Some(election) = &config.election {
         tasks.spawn(candidacy::announce(
             Arc::clone(&transport),
             candidacy::address(election),
             process.as_str().into(),
-            terms_begun,
-            lane.clone(),
+            terms_rx,
+            event_sender.clone(),
         ));
     }
-    let (open, open_seen) = watch::channel(false);
+    let (unguarded, unguarded_rx) = watch::channel(false);
     tasks.spawn(sweep::sweep(
         Arc::clone(&transport),
         scopes.clone(),
         mandate.clone(),
-        open_seen,
+        unguarded_rx,
     ));
     if !config.guards.is_empty() {
         let guards = config.guards.iter().map(|it| it.as_str().into()).collect();
-        let news = sender.clone();
-        tasks.spawn(guards::look(Arc::clone(&transport), guards, news, open));
+        let inbox = sender.clone();
+        tasks.spawn(guards::check_periodically(
+            Arc::clone(&transport),
+            guards,
+            inbox,
+            unguarded,
+        ));
     }
-    tasks.spawn(crds::look(Arc::clone(&transport), sender.clone()));
+    tasks.spawn(crds::check_periodically(
+        Arc::clone(&transport),
+        sender.clone(),
+    ));
     let scopes: Arc<[Name]> = scopes.into_iter().flatten().collect();
     let driver = Driver {
         ledger: Ledger::new(Options {
@@ -125,15 +140,15 @@ pub async fn run(
             memory: config.memory,
         }),
         transport: Arc::clone(&transport),
-        executor: Executor::new(transport, sender, lane, metrics.clone(), scopes),
+        executor: Executor::new(transport, sender, event_sender, metrics.clone(), scopes),
         metrics,
-        news,
-        lists_missing,
+        inbox,
+        pending_lists,
         ready: Arc::new(ready),
         stop: stop.clone(),
         heartbeat,
         mandate,
-        needed,
+        required_epoch,
         terms,
     };
     drive(driver, candidacy, stop).await
@@ -144,7 +159,7 @@ fn random_id() -> String {
 }
 
 /// Wraps the transport so that writes require a mandate, if leader election is enabled.
-fn with_mandate(transport: Shared, candidacy: Option<&Candidacy>) -> Shared {
+fn with_mandate(transport: SharedTransport, candidacy: Option<&Candidacy>) -> SharedTransport {
     match candidacy {
         Some(candidacy) => Arc::new(leader_only::leader_only(
             transport,
@@ -167,16 +182,16 @@ fn scopes(namespaces: &[String]) -> Vec<Option<Name>> {
 
 /// Serves `address`, if set, until the returned handle is dropped.
 fn serve(
-    what: Endpoint,
+    endpoint: Endpoint,
     address: Option<SocketAddr>,
-    answers: &Answers,
-) -> Result<Option<Served>, RunError> {
+    endpoint_state: &EndpointState,
+) -> Result<Option<ServerHandle>, RunError> {
     let Some(address) = address else {
         return Ok(None);
     };
-    let served = http_server::serve(what, address, answers.clone());
-    served.map(Some).map_err(|source| RunError::Address {
-        what: what.name(),
+    let server = http_server::serve(endpoint, address, endpoint_state.clone());
+    server.map(Some).map_err(|source| RunError::Address {
+        what: endpoint.name(),
         address,
         source,
     })
@@ -189,7 +204,7 @@ async fn drive(
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), RunError> {
     let mut driving = Box::pin(driver.run());
-    let told = stop.clone();
+    let stop_requested = stop.clone();
     // The driver also observes `stop`, and may exit before this branch is woken.
     let done = tokio::select! {
         biased;
@@ -197,7 +212,7 @@ async fn drive(
         loss = candidacy::ended(&mut candidacy) => return Err(deposed(loss)),
         () = &mut driving => true,
     };
-    if done && !*told.borrow() {
+    if done && !*stop_requested.borrow() {
         return Err(RunError::Ended);
     }
     if !done {
@@ -233,18 +248,18 @@ fn deposed(loss: Option<Loss>) -> RunError {
 }
 
 /// Starts the watches and returns the number of initial lists to wait for.
-fn start_intake(
+fn start_watches(
     tasks: &mut JoinSet<()>,
-    transport: &Shared,
+    transport: &SharedTransport,
     scopes: &[Option<Name>],
-    news: &mpsc::Sender<Intake>,
+    driver: &mpsc::Sender<DriverMessage>,
     metrics: &Metrics,
 ) -> usize {
     let mut lists = 0;
     let mut watch = |kind, scope: &Option<Name>| {
         let (transport, scope) = (Arc::clone(transport), scope.clone());
-        let (news, metrics) = (news.clone(), metrics.clone());
-        tasks.spawn(intake::watch(transport, kind, scope, news, metrics));
+        let (driver, metrics) = (driver.clone(), metrics.clone());
+        tasks.spawn(intake::watch(transport, kind, scope, driver, metrics));
         lists += 1;
     };
     for scope in scopes {

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::config::{SWEEP_EVERY, SWEEP_OPEN_EVERY, SWEEP_PAUSE_FACTOR};
-use super::kube_transport::Shared;
+use super::config::{SWEEP_DELAY_FACTOR, SWEEP_INTERVAL, UNGUARDED_SWEEP_INTERVAL};
+use super::kube_transport::SharedTransport;
 use super::translate;
 use super::transport::{Address, Object, PodMetadata};
 use crate::election::{MandateSeen, changed};
@@ -25,39 +25,39 @@ use crate::ledger::{Ask, End, HolderKind, Name, RequestAction, RequestPatch, Uid
 /// While `unguarded` is true, admission may miss pods, so the interval is short. Any change to
 /// `unguarded` triggers a sweep immediately.
 pub(super) async fn sweep(
-    transport: Shared,
+    transport: SharedTransport,
     scopes: Vec<Option<Name>>,
     mut mandate: Option<MandateSeen>,
-    mut open: watch::Receiver<bool>,
+    mut unguarded: watch::Receiver<bool>,
 ) {
     if let Some(mandate) = &mut mandate {
         while mandate.epoch().is_none() {
             mandate.changed().await;
         }
     }
-    let mut jobs_read = BTreeSet::new();
+    let mut previously_skipped = BTreeSet::new();
     loop {
-        let (begun, is_open) = (Instant::now(), *open.borrow_and_update());
-        let mut jobs_left = BTreeSet::new();
+        let (started, is_unguarded) = (Instant::now(), *unguarded.borrow_and_update());
+        let mut skipped = BTreeSet::new();
         for scope in &scopes {
             for kind in [HolderKind::Pod, HolderKind::Job] {
                 let scope = scope.as_ref();
-                sweep_once(&transport, kind, scope, &jobs_read, &mut jobs_left).await;
+                sweep_once(&transport, kind, scope, &previously_skipped, &mut skipped).await;
             }
         }
-        jobs_read = jobs_left;
+        previously_skipped = skipped;
         // Cap the delay so that one very slow sweep (on a suspended machine, for example) does not
         // postpone the next by hours.
-        let pause = if is_open {
-            let pause = begun.elapsed().saturating_mul(SWEEP_PAUSE_FACTOR);
-            pause.clamp(SWEEP_OPEN_EVERY, SWEEP_EVERY)
+        let delay = if is_unguarded {
+            let delay = started.elapsed().saturating_mul(SWEEP_DELAY_FACTOR);
+            delay.clamp(UNGUARDED_SWEEP_INTERVAL, SWEEP_INTERVAL)
         } else {
-            SWEEP_EVERY
+            SWEEP_INTERVAL
         };
         tokio::select! {
             biased;
-            () = changed(&mut open) => {}
-            () = sleep(pause) => {}
+            () = changed(&mut unguarded) => {}
+            () = sleep(delay) => {}
         }
     }
 }
@@ -67,11 +67,11 @@ pub(super) async fn sweep(
 /// `previously_skipped` holds the Jobs that the previous sweep skipped; the Jobs that this sweep
 /// skips are added to `skipped`.
 async fn sweep_once(
-    transport: &Shared,
+    transport: &SharedTransport,
     kind: HolderKind,
     scope: Option<&Name>,
-    read: &BTreeSet<Uid>,
-    left: &mut BTreeSet<Uid>,
+    previously_skipped: &BTreeSet<Uid>,
+    skipped: &mut BTreeSet<Uid>,
 ) {
     let mut after = None;
     loop {
@@ -92,11 +92,12 @@ async fn sweep_once(
         let missed = |it: &&PodMetadata| it.asks && !it.managed && !it.mirror;
         for object in found.iter().filter(missed) {
             if kind != HolderKind::Job
-                || !read.contains(&object.uid) && runs_as_a_whole(transport, object).await
+                || !previously_skipped.contains(&object.uid)
+                    && runs_as_a_whole(transport, object).await
             {
                 label(transport, kind, object).await;
             } else {
-                left.insert(object.uid.clone());
+                skipped.insert(object.uid.clone());
             }
         }
         match next {
@@ -106,16 +107,16 @@ async fn sweep_once(
     }
 }
 
-async fn runs_as_a_whole(transport: &Shared, job: &PodMetadata) -> bool {
+async fn runs_as_a_whole(transport: &SharedTransport, job: &PodMetadata) -> bool {
     let at = Address::of_request(HolderKind::Job, &job.namespace, &job.name);
     let Ok(Some(Object::Request(view))) = transport.get(&at).await else {
         return false;
     };
-    let asks = matches!(&view.ask, Ask::Wants(wants) if !wants.mentions.is_empty());
-    asks && view.is_gate_open() && view.end() == End::Live
+    let requests_slots = matches!(&view.ask, Ask::Wants(wants) if !wants.mentions.is_empty());
+    requests_slots && view.is_gate_open() && view.end() == End::Live
 }
 
-async fn label(transport: &Shared, kind: HolderKind, object: &PodMetadata) {
+async fn label(transport: &SharedTransport, kind: HolderKind, object: &PodMetadata) {
     let patch = RequestPatch {
         uid: object.uid.clone(),
         namespace: object.namespace.clone(),
@@ -126,8 +127,8 @@ async fn label(transport: &Shared, kind: HolderKind, object: &PodMetadata) {
         },
     };
     let at = Address::of_request(kind, &patch.namespace, &patch.name);
-    let (part, operations) = translate::request_patch(&patch);
-    match transport.patch(&at, part, &operations).await {
+    let (subresource, operations) = translate::request_patch(&patch);
+    match transport.patch(&at, subresource, &operations).await {
         Ok(_) => {
             info!(namespace = %patch.namespace, name = %patch.name, ?kind, "labelled an object that admission missed")
         }

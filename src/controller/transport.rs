@@ -42,7 +42,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the metric label value.
-    pub(super) fn word(self) -> &'static str {
+    pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Limit => "limit",
             Self::Lock => "lock",
@@ -253,7 +253,7 @@ pub trait Transport: Send + Sync + 'static {
     async fn patch(
         &self,
         at: &Address,
-        part: Subresource,
+        subresource: Subresource,
         operations: &[PatchOperation],
     ) -> Result<Object, Failure>;
 

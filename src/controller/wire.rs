@@ -29,7 +29,7 @@ pub(super) fn pod_metadata(object: PartialObjectMeta<DynamicObject>) -> PodMetad
         namespace: meta.namespace.unwrap_or_default().into(),
         name: meta.name.unwrap_or_default().into(),
         uid: meta.uid.unwrap_or_default().into(),
-        asks: translate::asks(&annotations),
+        asks: translate::has_request(&annotations),
         managed: translate::is_managed(&labels),
         labelled: !labels.is_empty(),
         mirror: annotations.contains_key("kubernetes.io/config.mirror"),
@@ -80,17 +80,17 @@ pub(super) fn watched<K: Send + 'static>(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<K>>> + Send + 'static,
     read: impl Fn(K) -> Result<Object, String> + Send + 'static,
 ) -> BoxStream<'static, Watched> {
-    let shown = move |object, how: fn(Object) -> Watched| match read(object) {
-        Ok(object) => how(object),
+    let convert = move |object, wrap: fn(Object) -> Watched| match read(object) {
+        Ok(object) => wrap(object),
         Err(why) => Watched::Broken(why),
     };
     events
         .map(move |event| match event {
             Ok(watcher::Event::Init) => Watched::Listing,
-            Ok(watcher::Event::InitApply(object)) => shown(object, Watched::Listed),
+            Ok(watcher::Event::InitApply(object)) => convert(object, Watched::Listed),
             Ok(watcher::Event::InitDone) => Watched::ListEnd,
-            Ok(watcher::Event::Apply(object)) => shown(object, Watched::Seen),
-            Ok(watcher::Event::Delete(object)) => shown(object, Watched::Gone),
+            Ok(watcher::Event::Apply(object)) => convert(object, Watched::Seen),
+            Ok(watcher::Event::Delete(object)) => convert(object, Watched::Gone),
             Err(error) => Watched::Broken(error.to_string()),
         })
         .boxed()
@@ -105,24 +105,24 @@ pub(super) fn lease(value: Value) -> Result<LeaseObject, Failure> {
 ///
 /// An event that does not carry the Lease's new state becomes [`LeaseNews::Doubt`], which makes the
 /// election read the Lease.
-pub(super) fn lease_news(
+pub(super) fn lease_events(
     events: impl futures::Stream<Item = watcher::Result<watcher::Event<DynamicObject>>> + Send + 'static,
 ) -> BoxStream<'static, LeaseNews> {
-    let shown = |object: DynamicObject| {
+    let convert = |object: DynamicObject| {
         let value = serde_json::to_value(object).unwrap_or(Value::Null);
         election::read(value).map_or(LeaseNews::Doubt, LeaseNews::Seen)
     };
-    let news = events.filter_map(move |event| {
-        let news = match event {
+    let update = events.filter_map(move |event| {
+        let update = match event {
             Ok(watcher::Event::InitApply(object) | watcher::Event::Apply(object)) => {
-                Some(shown(object))
+                Some(convert(object))
             }
             Ok(watcher::Event::Init | watcher::Event::Delete(_)) => Some(LeaseNews::Doubt),
             Ok(watcher::Event::InitDone) | Err(_) => None,
         };
-        std::future::ready(news)
+        std::future::ready(update)
     });
-    news.boxed()
+    update.boxed()
 }
 
 pub(super) fn namespace(object: DynamicObject) -> Object {
@@ -194,11 +194,11 @@ pub(super) fn collection(at: &Address) -> String {
 
 /// Awaits a response, failing with [`Failure::Unknown`] after `timeout`.
 pub(super) async fn within<T>(
-    patience: Duration,
-    answer: impl Future<Output = T>,
+    timeout: Duration,
+    response: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    let answer = tokio::time::timeout(patience, answer).await;
-    answer.map_err(|_| Failure::Unknown(format!("timed out after {patience:?}")))
+    let response = tokio::time::timeout(timeout, response).await;
+    response.map_err(|_| Failure::Unknown(format!("timed out after {timeout:?}")))
 }
 
 /// Classifies an error by whether the request was applied.
@@ -224,12 +224,12 @@ pub(super) fn failure(error: kube::Error) -> Failure {
 /// Like [`failure`], but first waits for the server's `Retry-After` delay.
 ///
 /// The request holds its in-flight permit while waiting, which reduces the load on the server.
-pub(super) async fn heeded(error: kube::Error) -> Failure {
+pub(super) async fn after_retry_delay(error: kube::Error) -> Failure {
     if let kube::Error::Api(status) = &error
-        && let Some(pause) = retry_after(status)
+        && let Some(delay) = retry_after(status)
     {
         // `Retry-After` is in whole seconds; jitter avoids a thundering herd.
-        tokio::time::sleep(pause.mul_f64(1.0 + fastrand::f64() / 4.0)).await;
+        tokio::time::sleep(delay.mul_f64(1.0 + fastrand::f64() / 4.0)).await;
     }
     failure(error)
 }
@@ -241,15 +241,18 @@ mod tests {
     #[test]
     fn names_of_events_are_valid_for_objects_with_any_name() {
         let long = |length: usize| "a".repeat(length);
-        for (object, kept) in [
+        for (object, retained) in [
             ("pod".to_owned(), 3),
             (long(236), 236),
             (long(253), 236),
             (format!("{}.-{}", long(234), long(17)), 234),
         ] {
             let name = event_name(&object);
-            assert_eq!(name.len(), kept + EVENT_SUFFIX_BYTES, "{name}");
-            assert!(name.starts_with(&format!("{}.", &object[..kept])), "{name}");
+            assert_eq!(name.len(), retained + EVENT_SUFFIX_BYTES, "{name}");
+            assert!(
+                name.starts_with(&format!("{}.", &object[..retained])),
+                "{name}"
+            );
         }
     }
 

@@ -64,10 +64,10 @@ pub struct State {
     /// Until this time, only the current holder may write the Lease.
     reserved_until: Mono,
     /// Earliest time for the next request.
-    next_try: Mono,
+    next_attempt: Mono,
     term: Option<Term>,
     /// Highest epoch observed in the Lease.
-    epoch_shown: u64,
+    highest_epoch: u64,
     /// Lowest epoch in which every status can be written.
     epoch_needed: u64,
     warm: bool,
@@ -75,7 +75,7 @@ pub struct State {
     /// False while the driver is hung.
     works: bool,
     /// Latency of the last Lease request.
-    took: Duration,
+    last_latency: Duration,
 }
 
 /// The last observed state of the Lease.
@@ -144,14 +144,14 @@ impl State {
             seen: SeenLease::Unread,
             must_read: true,
             reserved_until: Mono::default(),
-            next_try: Mono::default(),
+            next_attempt: Mono::default(),
             term: None,
-            epoch_shown: 0,
+            highest_epoch: 0,
             epoch_needed: 1,
             warm: false,
             leaving: false,
             works: true,
-            took: Duration::ZERO,
+            last_latency: Duration::ZERO,
         }
     }
 
@@ -195,7 +195,7 @@ impl State {
         match &self.seen {
             SeenLease::Present(known) if lease.version <= known.version => {}
             SeenLease::Absent | SeenLease::Unread => self.must_read = true,
-            SeenLease::Present(_) => self.take(now, Some(lease)),
+            SeenLease::Present(_) => self.observe(now, Some(lease)),
         }
     }
 
@@ -205,29 +205,29 @@ impl State {
     }
 
     /// Handles the response to a read or write that was sent at `started`.
-    pub fn answered(&mut self, started: Mono, now: Mono, answer: Answer) {
-        self.took = now.0.saturating_sub(started.0);
-        match answer {
-            Answer::Written(lease) => self.written(started, now, lease),
+    pub fn answered(&mut self, started: Mono, now: Mono, response: Answer) {
+        self.last_latency = now.0.saturating_sub(started.0);
+        match response {
+            Answer::Written(lease) => self.on_written(started, now, lease),
             Answer::Found(lease) => {
                 self.must_read = false;
-                self.take(now, lease);
+                self.observe(now, lease);
             }
             Answer::Conflict => {
                 self.must_read = true;
-                self.next_try = now.after(self.timing.conflict_pause());
+                self.next_attempt = now.after(self.timing.conflict_delay());
             }
             Answer::Failed => {
                 self.must_read = true;
-                self.next_try = now.max(started.after(self.timing.retry_period));
+                self.next_attempt = now.max(started.after(self.timing.retry_period));
             }
         }
     }
 
-    fn written(&mut self, started: Mono, now: Mono, lease: LeaseObject) {
+    fn on_written(&mut self, started: Mono, now: Mono, lease: LeaseObject) {
         let record = lease.record.clone();
         self.must_read = false;
-        self.take(now, Some(lease));
+        self.observe(now, Some(lease));
         self.term = (record.holder == self.identity).then(|| Term {
             epoch: record.epoch,
             acquired_micros: record.acquired_micros,
@@ -237,7 +237,7 @@ impl State {
     }
 
     /// Records the current state of the Lease.
-    fn take(&mut self, now: Mono, lease: Option<LeaseObject>) {
+    fn observe(&mut self, now: Mono, lease: Option<LeaseObject>) {
         let known = match &self.seen {
             SeenLease::Present(known) => Some(known.version),
             SeenLease::Absent | SeenLease::Unread => None,
@@ -245,7 +245,7 @@ impl State {
         let Some(lease) = lease else {
             if known.is_some() {
                 // The deleted record may have had a longer duration than the last one observed.
-                self.reserved_until = now.after(self.timing.longest());
+                self.reserved_until = now.after(self.timing.max_duration());
             }
             self.seen = SeenLease::Absent;
             return;
@@ -259,14 +259,14 @@ impl State {
                 claimed => claimed.min(FOREIGN_DURATION_MAX),
             };
             self.reserved_until = if free { now } else { now.after(duration) };
-            let believed = self.believed(lease.record.epoch);
-            self.epoch_shown = self.epoch_shown.max(believed);
+            let plausible_epoch = self.plausible_epoch(lease.record.epoch);
+            self.highest_epoch = self.highest_epoch.max(plausible_epoch);
         }
         self.seen = SeenLease::Present(lease);
     }
 
-    fn believed(&self, epoch: u64) -> u64 {
-        let known = self.epoch_needed.max(self.epoch_shown);
+    fn plausible_epoch(&self, epoch: u64) -> u64 {
+        let known = self.epoch_needed.max(self.highest_epoch);
         if epoch <= known.saturating_add(EPOCH_AHEAD_MAX) {
             epoch
         } else {
@@ -275,17 +275,20 @@ impl State {
     }
 
     fn next_epoch(&self) -> u64 {
-        let above = self.term.map_or(0, |term| term.epoch).max(self.epoch_shown);
+        let above = self
+            .term
+            .map_or(0, |term| term.epoch)
+            .max(self.highest_epoch);
         above.saturating_add(1).max(self.epoch_needed)
     }
 
     /// Builds the record that starts a new term.
-    fn accession(&self, now: Instants, before: Option<&Record>) -> Record {
+    fn new_term_record(&self, now: Instants, before: Option<&Record>) -> Record {
         let changes = u32::from(before.is_some_and(|before| before.holder != self.identity));
         let transitions = before.map_or(0, |before| before.transitions);
         Record {
             holder: self.identity.clone(),
-            duration_seconds: self.timing.duration_seconds(self.took),
+            duration_seconds: self.timing.duration_seconds(self.last_latency),
             acquired_micros: now.wall_micros,
             renewed_micros: now.wall_micros,
             transitions: transitions.saturating_add(changes),
@@ -295,10 +298,11 @@ impl State {
 
     fn take_over(&self, now: Instants) -> Step {
         match &self.seen {
-            SeenLease::Present(lease) => {
-                Step::Write(lease.clone(), self.accession(now, Some(&lease.record)))
-            }
-            SeenLease::Absent => Step::Create(self.accession(now, None)),
+            SeenLease::Present(lease) => Step::Write(
+                lease.clone(),
+                self.new_term_record(now, Some(&lease.record)),
+            ),
+            SeenLease::Absent => Step::Create(self.new_term_record(now, None)),
             SeenLease::Unread => Step::Read,
         }
     }
@@ -326,7 +330,7 @@ pub fn decide(now: Instants, state: &State) -> Step {
 fn lead(now: Instants, state: &State, term: Term) -> Step {
     let mono = now.mono;
     let not_before = |due: Mono| {
-        let at = due.max(state.next_try);
+        let at = due.max(state.next_attempt);
         (mono < at).then(|| Step::Wait(Some(at.min(term.until))))
     };
     if state.must_read {
@@ -343,7 +347,7 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
         }
     };
     let renewed = Record {
-        duration_seconds: state.timing.duration_seconds(state.took),
+        duration_seconds: state.timing.duration_seconds(state.last_latency),
         acquired_micros: term.acquired_micros,
         renewed_micros: now.wall_micros,
         ..own.record.clone()
@@ -365,7 +369,7 @@ fn lead(now: Instants, state: &State, term: Term) -> Step {
         // again.
         (
             mono,
-            term.epoch.max(own.record.epoch.min(state.epoch_shown)),
+            term.epoch.max(own.record.epoch.min(state.highest_epoch)),
         )
     } else {
         (term.renewed.after(state.timing.retry_period), term.epoch)
@@ -380,15 +384,15 @@ fn follow(now: Instants, state: &State) -> Step {
         return Step::StandDown(Loss::Left);
     }
     if state.must_read {
-        return match mono < state.next_try {
-            true => Step::Wait(Some(state.next_try)),
+        return match mono < state.next_attempt {
+            true => Step::Wait(Some(state.next_attempt)),
             false => Step::Read,
         };
     }
     if !state.warm {
         return Step::Wait(None);
     }
-    let at = state.reserved_until.max(state.next_try);
+    let at = state.reserved_until.max(state.next_attempt);
     match mono < at {
         true => Step::Wait(Some(at)),
         false => state.take_over(now),

@@ -342,9 +342,9 @@ fn the_next_step_in_each_situation() {
             "stand down: Left",
         ),
     ];
-    for (story, mut state, change, now, expected) in cases {
+    for (case, mut state, change, now, expected) in cases {
         change(&mut state);
-        assert_eq!(summary(&decide(at(now), &state)), expected, "{story}");
+        assert_eq!(summary(&decide(at(now), &state)), expected, "{case}");
     }
 }
 

@@ -28,31 +28,31 @@ struct Message {
 }
 
 /// A simulated candidate with a drifting clock.
-struct Player {
+struct SimCandidate {
     state: State,
     /// Clock speed, in percent.
     rate: u64,
-    flying: Option<Message>,
+    in_flight: Option<Message>,
     /// The pending response: arrival time, request start time and result.
-    answer: Option<(u64, Mono, Answer)>,
+    response: Option<(u64, Mono, Answer)>,
     /// The process is paused until this time.
-    asleep_until: u64,
+    paused_until: u64,
     /// Number of versions from the server's history that the watch has delivered.
-    shown: usize,
+    delivered: usize,
     stood_down: bool,
 }
 
-impl Player {
+impl SimCandidate {
     fn new(identity: &str, rate: u64) -> Self {
         let mut state = State::new(identity.to_owned(), TIMING);
         state.warmed();
         Self {
             state,
             rate,
-            flying: None,
-            answer: None,
-            asleep_until: 0,
-            shown: 0,
+            in_flight: None,
+            response: None,
+            paused_until: 0,
+            delivered: 0,
             stood_down: false,
         }
     }
@@ -69,12 +69,12 @@ impl Player {
 
 /// One step of a history.
 #[derive(Clone, Debug)]
-enum Act {
-    Pass(u64),
+enum Action {
+    Advance(u64),
     Send(usize, u64, u64),
     Lose(usize),
     Sleep(usize, u64),
-    Show(usize),
+    Deliver(usize),
     Restart(usize),
     Delete,
     Empty,
@@ -82,53 +82,60 @@ enum Act {
 
 /// Generates steps. Deletions and restarts are never combined: a process that starts right after a
 /// deletion cannot detect it.
-fn act(deletions: bool) -> impl Strategy<Value = Act> {
+fn act(deletions: bool) -> impl Strategy<Value = Action> {
     let who = 0..2_usize;
     let rare = match deletions {
-        true => (1, Just(Act::Delete).boxed()),
-        false => (3, who.clone().prop_map(Act::Restart).boxed()),
+        true => (1, Just(Action::Delete).boxed()),
+        false => (3, who.clone().prop_map(Action::Restart).boxed()),
     };
     let send = (who.clone(), 0..9_000_u64, 0..3_000_u64);
     let sleep = (who.clone(), 0..40_000_u64);
     prop::strategy::Union::new_weighted(vec![
-        (30, (1..4_000_u64).prop_map(Act::Pass).boxed()),
+        (30, (1..4_000_u64).prop_map(Action::Advance).boxed()),
         (
             30,
-            send.prop_map(|(who, there, back)| Act::Send(who, there, back))
-                .boxed(),
+            send.prop_map(|(who, request_delay, response_delay)| {
+                Action::Send(who, request_delay, response_delay)
+            })
+            .boxed(),
         ),
-        (5, who.clone().prop_map(Act::Lose).boxed()),
+        (5, who.clone().prop_map(Action::Lose).boxed()),
         (
             4,
-            sleep.prop_map(|(who, long)| Act::Sleep(who, long)).boxed(),
+            sleep
+                .prop_map(|(who, duration)| Action::Sleep(who, duration))
+                .boxed(),
         ),
-        (20, who.prop_map(Act::Show).boxed()),
+        (20, who.prop_map(Action::Deliver).boxed()),
         rare,
-        (1, Just(Act::Empty).boxed()),
+        (1, Just(Action::Empty).boxed()),
     ])
 }
 
 /// The simulated state: one Lease and two candidates.
-struct Play {
+struct Simulation {
     now: u64,
     version: u128,
     lease: Option<LeaseObject>,
     history: Vec<LeaseObject>,
-    players: [Player; 2],
-    births: u32,
+    candidates: [SimCandidate; 2],
+    processes_started: u32,
     terms: Vec<u64>,
     deleted: bool,
 }
 
-impl Play {
+impl Simulation {
     fn new(rates: [u64; 2]) -> Self {
         Self {
             now: 0,
             version: 0,
             lease: None,
             history: Vec::new(),
-            players: [Player::new("p0", rates[0]), Player::new("p1", rates[1])],
-            births: 2,
+            candidates: [
+                SimCandidate::new("p0", rates[0]),
+                SimCandidate::new("p1", rates[1]),
+            ],
+            processes_started: 2,
             terms: Vec::new(),
             deleted: false,
         }
@@ -159,52 +166,55 @@ impl Play {
     }
 
     /// Advances time, delivering requests and responses as they become due.
-    fn pass(&mut self, milliseconds: u64) {
+    fn advance(&mut self, milliseconds: u64) {
         let end = self.now + milliseconds;
         while self.now < end {
             self.now += 100;
             for index in 0..2 {
-                let due = self.players[index]
-                    .flying
+                let due = self.candidates[index]
+                    .in_flight
                     .as_ref()
                     .is_some_and(|it| it.due <= self.now);
-                if due && let Some(message) = self.players[index].flying.take() {
-                    let answer = self.serve(message.step);
-                    if let Some((_, _, slot)) = &mut self.players[index].answer {
-                        *slot = answer;
+                if due && let Some(message) = self.candidates[index].in_flight.take() {
+                    let response = self.serve(message.step);
+                    if let Some((_, _, slot)) = &mut self.candidates[index].response {
+                        *slot = response;
                     }
                 }
-                let player = &mut self.players[index];
-                let arrived = player.flying.is_none()
-                    && player.asleep_until <= self.now
-                    && player.answer.as_ref().is_some_and(|it| it.0 <= self.now);
-                if arrived && let Some((_, started, answer)) = player.answer.take() {
-                    let clock = player.clock(self.now);
-                    player.state.answered(started, clock, answer);
+                let candidate = &mut self.candidates[index];
+                let arrived = candidate.in_flight.is_none()
+                    && candidate.paused_until <= self.now
+                    && candidate
+                        .response
+                        .as_ref()
+                        .is_some_and(|it| it.0 <= self.now);
+                if arrived && let Some((_, started, response)) = candidate.response.take() {
+                    let clock = candidate.clock(self.now);
+                    candidate.state.answered(started, clock, response);
                 }
-                if player.asleep_until <= self.now
+                if candidate.paused_until <= self.now
                     && matches!(
-                        decide(self.instants(index), &self.players[index].state),
+                        decide(self.instants(index), &self.candidates[index].state),
                         Step::StandDown(_)
                     )
                 {
-                    self.players[index].stood_down = true;
+                    self.candidates[index].stood_down = true;
                 }
             }
-            self.judge();
+            self.check_invariants();
         }
     }
 
     fn instants(&self, index: usize) -> Instants {
         Instants {
-            mono: self.players[index].clock(self.now),
+            mono: self.candidates[index].clock(self.now),
             wall_micros: 0,
         }
     }
 
-    fn judge(&mut self) {
+    fn check_invariants(&mut self) {
         let leading: Vec<u64> = self
-            .players
+            .candidates
             .iter()
             .filter(|it| it.may_write(self.now))
             .filter_map(|it| it.state.mandate().map(|it| it.0))
@@ -226,41 +236,43 @@ impl Play {
         }
     }
 
-    fn play(&mut self, act: &Act) {
+    fn apply(&mut self, act: &Action) {
         match *act {
-            Act::Pass(milliseconds) => self.pass(milliseconds),
-            Act::Send(who, there, back) => self.send(who, there, back),
-            Act::Lose(who) => {
+            Action::Advance(milliseconds) => self.advance(milliseconds),
+            Action::Send(who, request_delay, response_delay) => {
+                self.send(who, request_delay, response_delay)
+            }
+            Action::Lose(who) => {
                 // The response is lost, but the request may still reach the server.
-                if let Some((due, _, answer)) = &mut self.players[who].answer {
+                if let Some((due, _, response)) = &mut self.candidates[who].response {
                     *due = self.now;
-                    *answer = Answer::Failed;
-                    let late = self.players[who].flying.take();
+                    *response = Answer::Failed;
+                    let late = self.candidates[who].in_flight.take();
                     if let Some(message) = late {
-                        let clock = self.players[who].clock(self.now);
-                        self.players[who].answer = None;
-                        self.players[who]
+                        let clock = self.candidates[who].clock(self.now);
+                        self.candidates[who].response = None;
+                        self.candidates[who]
                             .state
                             .answered(message.started, clock, Answer::Failed);
                         self.serve(message.step);
                     }
                 }
             }
-            Act::Sleep(who, long) => self.players[who].asleep_until = self.now + long,
-            Act::Show(who) => self.show(who),
-            Act::Restart(who) => self.restart(who),
+            Action::Sleep(who, duration) => self.candidates[who].paused_until = self.now + duration,
+            Action::Deliver(who) => self.deliver(who),
+            Action::Restart(who) => self.restart(who),
             // Delete only once. A candidate cannot detect a second deletion unless it observed the
             // Lease in between.
-            Act::Delete if self.deleted => {}
-            Act::Delete => {
+            Action::Delete if self.deleted => {}
+            Action::Delete => {
                 self.deleted = true;
                 self.lease = None;
             }
             // A user clears the holder, but only while there is no leader. A candidate awaiting a
             // response may be about to become one.
-            Act::Empty => {
-                let quiet = |it: &Player| !it.may_write(self.now) && it.answer.is_none();
-                let crashed = self.players.iter().all(quiet);
+            Action::Empty => {
+                let quiet = |it: &SimCandidate| !it.may_write(self.now) && it.response.is_none();
+                let crashed = self.candidates.iter().all(quiet);
                 if let Some(lease) = self.lease.clone()
                     && crashed
                 {
@@ -271,52 +283,57 @@ impl Play {
                 }
             }
         }
-        self.judge();
+        self.check_invariants();
     }
 
-    fn send(&mut self, who: usize, there: u64, back: u64) {
+    fn send(&mut self, who: usize, request_delay: u64, response_delay: u64) {
         let now = self.instants(who);
-        let player = &mut self.players[who];
-        if player.stood_down || player.answer.is_some() || player.asleep_until > self.now {
+        let candidate = &mut self.candidates[who];
+        if candidate.stood_down || candidate.response.is_some() || candidate.paused_until > self.now
+        {
             return;
         }
-        match decide(now, &player.state) {
+        match decide(now, &candidate.state) {
             Step::Wait(_) => {}
-            Step::StandDown(_) => player.stood_down = true,
+            Step::StandDown(_) => candidate.stood_down = true,
             step => {
-                player.flying = Some(Message {
-                    due: self.now + there,
+                candidate.in_flight = Some(Message {
+                    due: self.now + request_delay,
                     started: now.mono,
                     step,
                 });
-                player.answer = Some((self.now + there + back, now.mono, Answer::Failed));
+                candidate.response = Some((
+                    self.now + request_delay + response_delay,
+                    now.mono,
+                    Answer::Failed,
+                ));
             }
         }
     }
 
-    fn show(&mut self, who: usize) {
-        let player = &mut self.players[who];
-        let clock = player.clock(self.now);
-        if player.asleep_until > self.now {
+    fn deliver(&mut self, who: usize) {
+        let candidate = &mut self.candidates[who];
+        let clock = candidate.clock(self.now);
+        if candidate.paused_until > self.now {
             return;
         }
-        if let Some(lease) = self.history.get(player.shown) {
-            player.shown += 1;
-            player.state.seen(clock, lease.clone());
+        if let Some(lease) = self.history.get(candidate.delivered) {
+            candidate.delivered += 1;
+            candidate.state.seen(clock, lease.clone());
         } else if self.deleted && self.lease.is_none() {
-            player.state.lost_sight();
+            candidate.state.lost_sight();
         }
     }
 
     /// Replaces a candidate that crashed or stood down with a new process. The old process's last
     /// request still arrives.
     fn restart(&mut self, who: usize) {
-        if let Some(message) = self.players[who].flying.take() {
+        if let Some(message) = self.candidates[who].in_flight.take() {
             self.serve(message.step);
         }
-        let rate = self.players[who].rate;
-        self.players[who] = Player::new(&format!("p{}", self.births), rate);
-        self.births += 1;
+        let rate = self.candidates[who].rate;
+        self.candidates[who] = SimCandidate::new(&format!("p{}", self.processes_started), rate);
+        self.processes_started += 1;
     }
 }
 
@@ -330,9 +347,9 @@ proptest! {
         rates in (80..=120_u64, 80..=120_u64),
         acts in prop::collection::vec(act(false), 1..120),
     ) {
-        let mut play = Play::new([rates.0, rates.1]);
+        let mut sim = Simulation::new([rates.0, rates.1]);
         for act in &acts {
-            play.play(act);
+            sim.apply(act);
         }
     }
 
@@ -343,14 +360,14 @@ proptest! {
         rates in (80..=120_u64, 80..=120_u64),
         acts in prop::collection::vec(act(true), 1..120),
     ) {
-        let mut play = Play::new([rates.0, rates.1]);
-        play.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
+        let mut sim = Simulation::new([rates.0, rates.1]);
+        sim.put(Record { holder: "before".to_owned(), duration_seconds: 15, ..Record::default() });
         for who in 0..2 {
-            let found = play.lease.clone();
-            play.players[who].state.answered(mono(0), mono(0), Answer::Found(found));
+            let found = sim.lease.clone();
+            sim.candidates[who].state.answered(mono(0), mono(0), Answer::Found(found));
         }
         for act in &acts {
-            play.play(act);
+            sim.apply(act);
         }
     }
 }
@@ -358,21 +375,21 @@ proptest! {
 /// Checks that leadership does change in this model, so that the properties are not vacuous.
 #[test]
 fn leadership_changes_several_times_in_a_history() {
-    let mut play = Play::new([100, 100]);
+    let mut sim = Simulation::new([100, 100]);
     for round in 0..400 {
         // The candidates alternate: while one acts, the other is paused and loses the Lease.
         let who = (round / 100) % 2;
         for act in [
-            Act::Send(who, 10, 10),
-            Act::Pass(500),
-            Act::Show(0),
-            Act::Show(1),
+            Action::Send(who, 10, 10),
+            Action::Advance(500),
+            Action::Deliver(0),
+            Action::Deliver(1),
         ] {
-            play.play(&act);
+            sim.apply(&act);
         }
-        if play.players[who].stood_down {
-            play.restart(who);
+        if sim.candidates[who].stood_down {
+            sim.restart(who);
         }
     }
-    assert!(play.terms.len() >= 3, "{:?}", play.terms);
+    assert!(sim.terms.len() >= 3, "{:?}", sim.terms);
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// Interval at which a blocked write polls for a mandate.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A time-limited permission to write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ impl MandateSeen {
     /// simulation must be deterministic.
     pub async fn begun(&self) {
         while self.left().is_none() {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -112,7 +112,7 @@ mod tests {
         let waited = start.elapsed();
         let given = Duration::from_secs(1);
         assert!(
-            waited >= given && waited <= given + LOOK_EVERY,
+            waited >= given && waited <= given + POLL_INTERVAL,
             "{waited:?}"
         );
         seen.ended().await;

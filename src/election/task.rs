@@ -22,7 +22,7 @@ use super::timing::Timing;
 
 /// Timeout for a Lease request. With a latency of three seconds, a request on a new connection
 /// takes six.
-const PATIENCE: Duration = Duration::from_secs(7);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// An error from a Lease request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -93,19 +93,19 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
         wall_micros: store.wall_micros(),
     };
     let mut state = State::new(candidate.identity.clone(), candidate.timing);
-    let mut news = store.watch();
-    let mut worked = true;
+    let mut updates = store.watch();
+    let mut was_responsive = true;
     loop {
-        let works = candidate.heartbeat.is_fresh();
-        if worked && !works {
+        let is_responsive = candidate.heartbeat.is_fresh();
+        if was_responsive && !is_responsive {
             let age = candidate.heartbeat.age();
             error!(
                 ?age,
                 "the driver is hung; this process will not renew or acquire the Lease until it recovers"
             );
         }
-        worked = works;
-        state.works(works);
+        was_responsive = is_responsive;
+        state.works(is_responsive);
         state.need_epoch(*candidate.needed.borrow_and_update());
         if *candidate.warm.borrow_and_update() {
             state.warmed();
@@ -121,9 +121,9 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
             }
             Step::Wait(until) => until,
             step => {
-                let answer = carry_out(&store, step).await;
-                state.answered(now.mono, clock().mono, answer);
-                show(&candidate.mandate, &state, start);
+                let response = execute(&store, step).await;
+                state.answered(now.mono, clock().mono, response);
+                publish_mandate(&candidate.mandate, &state, start);
                 continue;
             }
         };
@@ -131,12 +131,12 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
         let wake = until.and_then(|Mono(until)| start.checked_add(until));
         tokio::select! {
             biased;
-            shown = news.next() => match shown {
+            update = updates.next() => match update {
                 Some(LeaseNews::Seen(lease)) => state.seen(clock().mono, lease),
                 Some(LeaseNews::Doubt) => state.lost_sight(),
                 None => {
                     warn!("Lease watch ended; restarting it");
-                    news = store.watch();
+                    updates = store.watch();
                     state.lost_sight();
                     tokio::time::sleep(candidate.timing.retry_period).await;
                 }
@@ -144,19 +144,19 @@ pub async fn stand(store: impl LeaseStore, mut candidate: Candidate) -> Loss {
             () = changed(&mut candidate.leave) => {}
             () = changed(&mut candidate.warm) => {}
             () = changed(&mut candidate.needed) => {}
-            () = sleep_or_not(wake) => {}
+            () = sleep_until_optional(wake) => {}
         }
     }
 }
 
-async fn sleep_or_not(wake: Option<Instant>) {
+async fn sleep_until_optional(wake: Option<Instant>) {
     match wake {
         Some(wake) => sleep_until(wake).await,
         None => std::future::pending().await,
     }
 }
 
-async fn carry_out(store: &impl LeaseStore, step: Step) -> Answer {
+async fn execute(store: &impl LeaseStore, step: Step) -> Answer {
     let request = async {
         match &step {
             Step::Read => store.get().await.map(Answer::Found),
@@ -165,8 +165,8 @@ async fn carry_out(store: &impl LeaseStore, step: Step) -> Answer {
             Step::Wait(_) | Step::StandDown(_) => Ok(Answer::Failed),
         }
     };
-    match timeout(PATIENCE, request).await {
-        Ok(Ok(answer)) => answer,
+    match timeout(REQUEST_TIMEOUT, request).await {
+        Ok(Ok(response)) => response,
         Ok(Err(LeaseFailure::Conflict(message))) => {
             debug!(error = %message, "Lease was modified concurrently");
             Answer::Conflict
@@ -176,13 +176,13 @@ async fn carry_out(store: &impl LeaseStore, step: Step) -> Answer {
             Answer::Failed
         }
         Err(_) => {
-            warn!(timeout = ?PATIENCE, "Lease request timed out");
+            warn!(timeout = ?REQUEST_TIMEOUT, "Lease request timed out");
             Answer::Failed
         }
     }
 }
 
-fn show(mandate: &watch::Sender<Option<Mandate>>, state: &State, start: Instant) {
+fn publish_mandate(mandate: &watch::Sender<Option<Mandate>>, state: &State, start: Instant) {
     let next = state.mandate().and_then(|(epoch, Mono(until))| {
         let until = start.checked_add(until)?;
         Some(Mandate { epoch, until })

@@ -15,19 +15,19 @@ use super::*;
 
 /// An in-memory Lease store with fault injection.
 #[derive(Clone, Default)]
-struct Memory(Arc<Mutex<Inner>>);
+struct MemoryStore(Arc<Mutex<StoreState>>);
 
 #[derive(Default)]
-struct Inner {
+struct StoreState {
     version: u128,
     lease: Option<LeaseObject>,
-    away: bool,
-    slow: Duration,
+    unavailable: bool,
+    latency: Duration,
     writes: u32,
-    news: watch::Sender<u128>,
+    versions: watch::Sender<u128>,
 }
 
-impl Memory {
+impl MemoryStore {
     fn put(&self, record: &Record) -> LeaseObject {
         let mut inner = self.0.lock().unwrap();
         inner.version += 1;
@@ -38,7 +38,7 @@ impl Memory {
             rest: serde_json::Value::Null,
         };
         inner.lease = Some(lease.clone());
-        inner.news.send_replace(inner.version);
+        inner.versions.send_replace(inner.version);
         lease
     }
 
@@ -46,19 +46,19 @@ impl Memory {
         let mut inner = self.0.lock().unwrap();
         inner.lease = None;
         inner.version += 1;
-        inner.news.send_replace(inner.version);
+        inner.versions.send_replace(inner.version);
     }
 
-    async fn answer<T>(
+    async fn respond<T>(
         &self,
-        answer: impl FnOnce() -> Result<T, LeaseFailure>,
+        respond: impl FnOnce() -> Result<T, LeaseFailure>,
     ) -> Result<T, LeaseFailure> {
-        let slow = self.0.lock().unwrap().slow;
-        tokio::time::sleep(Duration::from_millis(5) + slow).await;
-        if self.0.lock().unwrap().away {
+        let latency = self.0.lock().unwrap().latency;
+        tokio::time::sleep(Duration::from_millis(5) + latency).await;
+        if self.0.lock().unwrap().unavailable {
             std::future::pending::<()>().await;
         }
-        answer()
+        respond()
     }
 
     fn record(&self) -> Record {
@@ -67,14 +67,14 @@ impl Memory {
 }
 
 #[async_trait]
-impl LeaseStore for Memory {
+impl LeaseStore for MemoryStore {
     async fn get(&self) -> Result<Option<LeaseObject>, LeaseFailure> {
-        self.answer(|| Ok(self.0.lock().unwrap().lease.clone()))
+        self.respond(|| Ok(self.0.lock().unwrap().lease.clone()))
             .await
     }
 
     async fn create(&self, record: &Record) -> Result<LeaseObject, LeaseFailure> {
-        self.answer(|| {
+        self.respond(|| {
             if self.0.lock().unwrap().lease.is_some() {
                 return Err(LeaseFailure::Conflict("exists".to_owned()));
             }
@@ -88,7 +88,7 @@ impl LeaseStore for Memory {
         base: &LeaseObject,
         record: &Record,
     ) -> Result<LeaseObject, LeaseFailure> {
-        self.answer(|| {
+        self.respond(|| {
             let current = self.0.lock().unwrap().lease.as_ref().map(|it| it.version);
             if current != Some(base.version) {
                 return Err(LeaseFailure::Conflict("changed".to_owned()));
@@ -99,13 +99,13 @@ impl LeaseStore for Memory {
     }
 
     fn watch(&self) -> BoxStream<'static, LeaseNews> {
-        let receiver = self.0.lock().unwrap().news.subscribe();
-        let own = self.clone();
-        futures::stream::unfold((receiver, own), |(mut receiver, own)| async move {
+        let receiver = self.0.lock().unwrap().versions.subscribe();
+        let this = self.clone();
+        futures::stream::unfold((receiver, this), |(mut receiver, this)| async move {
             receiver.changed().await.ok()?;
-            let lease = own.0.lock().unwrap().lease.clone();
-            let news = lease.map_or(LeaseNews::Doubt, LeaseNews::Seen);
-            Some((news, (receiver, own)))
+            let lease = this.0.lock().unwrap().lease.clone();
+            let update = lease.map_or(LeaseNews::Doubt, LeaseNews::Seen);
+            Some((update, (receiver, this)))
         })
         .boxed()
     }
@@ -115,7 +115,7 @@ impl LeaseStore for Memory {
     }
 }
 
-struct Standing {
+struct RunningCandidate {
     mandate: watch::Receiver<Option<Mandate>>,
     leave: watch::Sender<bool>,
     needed: watch::Sender<u64>,
@@ -124,7 +124,7 @@ struct Standing {
     _warm: watch::Sender<bool>,
 }
 
-fn begin(store: &Memory, identity: &str) -> Standing {
+fn start(store: &MemoryStore, identity: &str) -> RunningCandidate {
     let (mandate, seen) = watch::channel(None);
     let (leave, leaving) = watch::channel(false);
     let (needed, floor) = watch::channel(0);
@@ -146,7 +146,7 @@ fn begin(store: &Memory, identity: &str) -> Standing {
         heartbeat,
         mandate,
     };
-    Standing {
+    RunningCandidate {
         mandate: seen,
         leave,
         needed,
@@ -156,37 +156,37 @@ fn begin(store: &Memory, identity: &str) -> Standing {
     }
 }
 
-async fn leads(standing: &mut Standing) -> u64 {
-    let seen = standing.mandate.wait_for(Option::is_some).await.unwrap();
+async fn wait_until_leader(candidate: &mut RunningCandidate) -> u64 {
+    let seen = candidate.mandate.wait_for(Option::is_some).await.unwrap();
     seen.unwrap().epoch
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_planned_change_takes_less_than_a_second() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    assert_eq!(leads(&mut first).await, 1);
-    let mut second = begin(&store, "b");
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    assert_eq!(wait_until_leader(&mut first).await, 1);
+    let mut second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(40)).await;
     assert!(second.mandate.borrow().is_none(), "the first one renews");
     let before = Instant::now();
     first.leave.send_replace(true);
     assert_eq!(first.task.await.unwrap(), Loss::Left);
-    assert_eq!(leads(&mut second).await, 2);
+    assert_eq!(wait_until_leader(&mut second).await, 2);
     assert!(before.elapsed() < Duration::from_secs(1));
     assert_eq!(store.record().transitions, 1, "to b");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_dies_is_replaced_when_its_lease_has_expired() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
-    let mut second = begin(&store, "b");
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
+    let mut second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(7)).await;
     let before = Instant::now();
     first.task.abort();
-    assert_eq!(leads(&mut second).await, 2);
+    assert_eq!(wait_until_leader(&mut second).await, 2);
     let took = before.elapsed();
     let timing = Timing::default();
     assert!(
@@ -201,11 +201,11 @@ async fn a_leader_that_dies_is_replaced_when_its_lease_has_expired() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
     let until = first.mandate.borrow().unwrap().until;
-    store.0.lock().unwrap().away = true;
+    store.0.lock().unwrap().unavailable = true;
     let seen = MandateSeen::new(first.mandate.clone());
     seen.ended().await;
     assert_eq!(
@@ -215,7 +215,7 @@ async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later()
     );
     tokio::time::sleep(Duration::from_secs(90)).await;
     assert!(seen.left().is_none());
-    store.0.lock().unwrap().away = false;
+    store.0.lock().unwrap().unavailable = false;
     let back = Instant::now();
     let again = first
         .mandate
@@ -230,14 +230,14 @@ async fn a_leader_without_a_server_stops_at_its_deadline_and_leads_again_later()
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_driver_is_hung_is_replaced() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
-    let mut second = begin(&store, "b");
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
+    let mut second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(7)).await;
     let before = Instant::now();
     first.driver.abort();
-    assert_eq!(leads(&mut second).await, 2);
+    assert_eq!(wait_until_leader(&mut second).await, 2);
     let most = HUNG_AFTER + Timing::default().lease_duration + Duration::from_secs(1);
     assert!(before.elapsed() <= most, "{:?}", before.elapsed());
     assert!(MandateSeen::new(first.mandate.clone()).left().is_none());
@@ -245,12 +245,12 @@ async fn a_leader_whose_driver_is_hung_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_stays_where_it_is_while_answers_are_slow() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
-    let second = begin(&store, "b");
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
+    let second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(7)).await;
-    store.0.lock().unwrap().slow = Duration::from_secs(3);
+    store.0.lock().unwrap().latency = Duration::from_secs(3);
     let seen = MandateSeen::new(first.mandate.clone());
     let mut without = 0;
     for _ in 0..600 {
@@ -263,17 +263,17 @@ async fn leadership_stays_where_it_is_while_answers_are_slow() {
         without <= 60,
         "{without} tenths of a second without a mandate"
     );
-    store.0.lock().unwrap().slow = Duration::ZERO;
+    store.0.lock().unwrap().latency = Duration::ZERO;
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(store.record().duration_seconds, 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_lease_is_made_anew_by_its_leader_with_a_new_epoch() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
-    let second = begin(&store, "b");
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
+    let second = start(&store, "b");
     tokio::time::sleep(Duration::from_secs(1)).await;
     store.delete();
     let again = first
@@ -288,9 +288,9 @@ async fn a_deleted_lease_is_made_anew_by_its_leader_with_a_new_epoch() {
 
 #[tokio::test(start_paused = true)]
 async fn a_status_with_a_higher_epoch_raises_the_epoch_of_the_leader() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    leads(&mut first).await;
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    wait_until_leader(&mut first).await;
     first.needed.send_replace(9);
     let raised = first
         .mandate
@@ -310,10 +310,10 @@ async fn a_status_with_a_higher_epoch_raises_the_epoch_of_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_election_costs_one_write_a_period() {
-    let store = Memory::default();
-    let mut first = begin(&store, "a");
-    let _second = begin(&store, "b");
-    leads(&mut first).await;
+    let store = MemoryStore::default();
+    let mut first = start(&store, "a");
+    let _second = start(&store, "b");
+    wait_until_leader(&mut first).await;
     let before = store.0.lock().unwrap().writes;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let writes = store.0.lock().unwrap().writes - before;

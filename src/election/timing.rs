@@ -8,12 +8,12 @@
 use std::time::Duration;
 
 /// The delay before rereading the Lease after a conflict is the retry period divided by this.
-const CONFLICT_PAUSE_DIVISOR: u32 = 20;
+const CONFLICT_DELAY_DIVISOR: u32 = 20;
 /// This multiple of the last request's latency is added to the next record's duration. The mandate
 /// lasts two thirds of that duration, which covers the next two responses with some margin.
-const SLOW_ANSWERS_ALLOWED: u32 = 3;
+const LATENCY_FACTOR: u32 = 3;
 /// Maximum time that latency can add to a record's duration.
-const STRETCH_MAX: Duration = Duration::from_secs(15);
+const EXTENSION_MAX: Duration = Duration::from_secs(15);
 
 /// Leader election timing settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,18 +70,18 @@ impl Timing {
     }
 
     /// Returns the duration for the next record, given the last request's latency.
-    pub(super) fn duration_seconds(self, took: Duration) -> u32 {
-        let stretch = took.saturating_mul(SLOW_ANSWERS_ALLOWED).min(STRETCH_MAX);
+    pub(super) fn duration_seconds(self, latency: Duration) -> u32 {
+        let extension = latency.saturating_mul(LATENCY_FACTOR).min(EXTENSION_MAX);
         let seconds = self
             .lease_duration
             .as_secs()
-            .saturating_add(stretch.as_secs());
+            .saturating_add(extension.as_secs());
         u32::try_from(seconds).unwrap_or(u32::MAX)
     }
 
     /// Returns the maximum duration of a record.
-    pub(super) fn longest(self) -> Duration {
-        self.lease_duration.saturating_add(STRETCH_MAX)
+    pub(super) fn max_duration(self) -> Duration {
+        self.lease_duration.saturating_add(EXTENSION_MAX)
     }
 
     /// Returns the length of the mandate for a record with this duration, which is always the same
@@ -91,8 +91,8 @@ impl Timing {
         self.renew_deadline.saturating_mul(duration_seconds) / lease_seconds.max(1)
     }
 
-    pub(super) fn conflict_pause(self) -> Duration {
-        self.retry_period / CONFLICT_PAUSE_DIVISOR
+    pub(super) fn conflict_delay(self) -> Duration {
+        self.retry_period / CONFLICT_DELAY_DIVISOR
     }
 }
 

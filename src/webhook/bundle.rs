@@ -7,19 +7,19 @@
 use k8s_openapi::jiff::Timestamp;
 
 /// Prefix of a header line.
-const LINE: &str = "sluice: replica ";
+const HEADER_PREFIX: &str = "sluice: replica ";
 /// Separator between the replica name and the expiry in a header line.
 const UNTIL: &str = " until ";
 /// The last line of a certificate.
 const END: &str = "-----END CERTIFICATE-----";
 /// Maximum number of certificates per replica: the current one and its successor.
-const OF_ONE_REPLICA_MAX: usize = 2;
+const ENTRIES_PER_REPLICA_MAX: usize = 2;
 /// Maximum total number of certificates. The chart allows ten replicas.
 const ENTRIES_MAX: usize = 64;
 
 /// A certificate in the bundle.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Entry {
+pub(super) struct BundleEntry {
     /// The replica that has the private key.
     pub(super) replica: String,
     /// Expiry time.
@@ -29,43 +29,43 @@ pub(super) struct Entry {
 }
 
 /// Returns the bundle with `own` added and obsolete certificates removed.
-pub(super) fn with(present: &str, own: &Entry, now: Timestamp) -> String {
-    let mut entries = trimmed(read(present), now);
+pub(super) fn merge(bundle: &str, own: &BundleEntry, now: Timestamp) -> String {
+    let mut entries = prune(read(bundle), now);
     if !entries.contains(own) {
         entries.push(own.clone());
-        entries = trimmed(entries, now);
+        entries = prune(entries, now);
     }
     entries.iter().map(write).collect()
 }
 
 /// Retains the newest unexpired certificates. Entries are appended, so the newest are last.
-fn trimmed(entries: Vec<Entry>, now: Timestamp) -> Vec<Entry> {
-    let mut kept: Vec<Entry> = Vec::new();
+fn prune(entries: Vec<BundleEntry>, now: Timestamp) -> Vec<BundleEntry> {
+    let mut retained: Vec<BundleEntry> = Vec::new();
     for entry in entries.into_iter().rev() {
-        let of_same = kept.iter().filter(|it| it.replica == entry.replica);
-        let room = kept.len() < ENTRIES_MAX && of_same.count() < OF_ONE_REPLICA_MAX;
-        if room && entry.until > now && !kept.contains(&entry) {
-            kept.push(entry);
+        let same_replica = retained.iter().filter(|it| it.replica == entry.replica);
+        let fits = retained.len() < ENTRIES_MAX && same_replica.count() < ENTRIES_PER_REPLICA_MAX;
+        if fits && entry.until > now && !retained.contains(&entry) {
+            retained.push(entry);
         }
     }
-    kept.reverse();
-    kept
+    retained.reverse();
+    retained
 }
 
-fn write(entry: &Entry) -> String {
-    let Entry {
+fn write(entry: &BundleEntry) -> String {
+    let BundleEntry {
         replica,
         until,
         pem,
     } = entry;
-    format!("{LINE}{replica}{UNTIL}{until}\n{}\n", pem.trim())
+    format!("{HEADER_PREFIX}{replica}{UNTIL}{until}\n{}\n", pem.trim())
 }
 
 /// Parses the certificates that have a header line.
-fn read(text: &str) -> Vec<Entry> {
+fn read(text: &str) -> Vec<BundleEntry> {
     let mut entries = Vec::new();
     let mut rest = text;
-    while let Some((_, after)) = rest.split_once(LINE) {
+    while let Some((_, after)) = rest.split_once(HEADER_PREFIX) {
         rest = after;
         let Some((line, below)) = after.split_once('\n') else {
             break;
@@ -74,11 +74,11 @@ fn read(text: &str) -> Vec<Entry> {
             continue;
         };
         // A header followed by another header before the end marker has no certificate.
-        let own = below.split(LINE).next().unwrap_or_default();
+        let own = below.split(HEADER_PREFIX).next().unwrap_or_default();
         let (Ok(until), Some((pem, _))) = (until.parse(), own.split_once(END)) else {
             continue;
         };
-        entries.push(Entry {
+        entries.push(BundleEntry {
             replica: replica.to_owned(),
             until,
             pem: format!("{pem}{END}"),
@@ -95,8 +95,8 @@ mod tests {
         Timestamp::from_second(1_800_000_000 + hour * 3_600).unwrap()
     }
 
-    fn entry(replica: &str, until: i64) -> Entry {
-        Entry {
+    fn entry(replica: &str, until: i64) -> BundleEntry {
+        BundleEntry {
             replica: replica.to_owned(),
             until: at(until),
             pem: format!("-----BEGIN CERTIFICATE-----\n{replica}{until}\n{END}"),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     fn names(bundle: &str) -> Vec<(String, i64)> {
-        let hours = |it: &Entry| (it.until.as_second() - at(0).as_second()) / 3_600;
+        let hours = |it: &BundleEntry| (it.until.as_second() - at(0).as_second()) / 3_600;
         let entries = read(bundle);
         let named = entries.iter().map(|it| (it.replica.clone(), hours(it)));
         named.collect()
@@ -112,12 +112,12 @@ mod tests {
 
     #[test]
     fn replicas_add_their_certificates_and_agree_on_the_list() {
-        let one = with("", &entry("a", 72), at(0));
-        let both = with(&one, &entry("b", 72), at(0));
+        let one = merge("", &entry("a", 72), at(0));
+        let both = merge(&one, &entry("b", 72), at(0));
         assert_eq!(names(&both), [("a".to_owned(), 72), ("b".to_owned(), 72)]);
         // Neither replica has anything further to write.
         for own in [entry("a", 72), entry("b", 72)] {
-            assert_eq!(with(&both, &own, at(1)), both);
+            assert_eq!(merge(&both, &own, at(1)), both);
         }
         assert_eq!(read(&both), [entry("a", 72), entry("b", 72)]);
     }
@@ -125,23 +125,23 @@ mod tests {
     #[test]
     fn expired_and_unknown_certificates_are_removed() {
         let foreign = "-----BEGIN CERTIFICATE-----\nforeign\n-----END CERTIFICATE-----\n";
-        let old = with(foreign, &entry("gone", 1), at(0));
+        let old = merge(foreign, &entry("gone", 1), at(0));
         assert!(!old.contains("foreign"), "{old}");
-        let now = with(&old, &entry("a", 73), at(1));
+        let now = merge(&old, &entry("a", 73), at(1));
         assert_eq!(names(&now), [("a".to_owned(), 73)]);
         // Malformed entries: no certificate, an invalid expiry, and an empty header.
         let broken = format!(
-            "{LINE}x{UNTIL}{}\n{LINE}y{UNTIL}never\n{END}\n{LINE}",
+            "{HEADER_PREFIX}x{UNTIL}{}\n{HEADER_PREFIX}y{UNTIL}never\n{END}\n{HEADER_PREFIX}",
             at(9)
         );
-        assert_eq!(with(&broken, &entry("a", 73), at(1)), now);
+        assert_eq!(merge(&broken, &entry("a", 73), at(1)), now);
     }
 
     #[test]
     fn a_replica_that_restarts_often_keeps_the_certificates_of_others() {
-        let mut bundle = with("", &entry("calm", 72), at(0));
+        let mut bundle = merge("", &entry("calm", 72), at(0));
         for hour in 1..200 {
-            bundle = with(&bundle, &entry("restless", 72 + hour), at(0));
+            bundle = merge(&bundle, &entry("restless", 72 + hour), at(0));
         }
         let [calm, last, newest] = &names(&bundle)[..] else {
             panic!("{bundle}");
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(calm.0, "calm");
         assert_eq!((last.1, newest.1), (270, 271));
         for replica in 0..200 {
-            bundle = with(&bundle, &entry(&replica.to_string(), 72), at(0));
+            bundle = merge(&bundle, &entry(&replica.to_string(), 72), at(0));
         }
         assert_eq!(names(&bundle).len(), ENTRIES_MAX);
     }

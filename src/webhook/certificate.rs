@@ -13,19 +13,19 @@ use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::{self, ServerConfig};
 
 /// Certificate lifetime. Renewal happens well before expiry.
-const VALID: Duration = Duration::from_secs(3 * 24 * 3_600);
+const LIFETIME: Duration = Duration::from_secs(3 * 24 * 3_600);
 /// How far `notBefore` is backdated, to tolerate API servers with slow clocks.
-const VALID_BEFORE: Duration = Duration::from_secs(3_600);
+const BACKDATE: Duration = Duration::from_secs(3_600);
 
 /// An error while creating a certificate. Not expected with a valid host name.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CertificateError {
     /// Generating the key or certificate failed.
     #[error("{0}")]
-    Unmakeable(#[from] rcgen::Error),
+    Generate(#[from] rcgen::Error),
     /// rustls rejected the certificate.
     #[error("{0}")]
-    Unusable(#[from] rustls::Error),
+    Tls(#[from] rustls::Error),
     /// The current time is out of range.
     #[error("the time is out of range: {0}")]
     Time(#[from] k8s_openapi::jiff::Error),
@@ -42,8 +42,8 @@ impl Certificate {
     /// Generates a certificate for `host`.
     pub(super) fn new(host: &str, now: Timestamp) -> Result<Self, CertificateError> {
         let (from, until) = (
-            now.checked_sub(VALID_BEFORE)?,
-            Timestamp::from_second(now.checked_add(VALID)?.as_second())?,
+            now.checked_sub(BACKDATE)?,
+            Timestamp::from_second(now.checked_add(LIFETIME)?.as_second())?,
         );
         let date = |time: Timestamp| {
             let seconds = u64::try_from(time.as_second()).unwrap_or(0);

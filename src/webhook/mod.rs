@@ -75,17 +75,17 @@ impl Webhook {
     ) -> std::io::Result<Self> {
         let listener = TcpListener::from_std(listen(settings.address)?)?;
         info!(address = %listener.local_addr()?, "serving the admission webhook");
-        let (identity, identity_seen) = watch::channel(None);
-        let (trusted_now, trusted) = watch::channel(false);
-        let (stopping, stopping_seen) = watch::channel(false);
+        let (identity, identity_rx) = watch::channel(None);
+        let (trusted_tx, trusted) = watch::channel(false);
+        let (stopping, stopping_rx) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(server::serve(listener, identity_seen, stopping_seen));
-        let trust = trust::Trust {
+        tasks.spawn(server::serve(listener, identity_rx, stopping_rx));
+        let trust = trust::CaInjector {
             client,
             clock,
             settings,
         };
-        tasks.spawn(trust.keep(identity, trusted_now));
+        tasks.spawn(trust.run(identity, trusted_tx));
         Ok(Self {
             trusted,
             stopping,

@@ -18,7 +18,7 @@ const ATTEMPT_DIGITS_MAX: usize = 9;
 ///
 /// If the pod is a copy of an exported one, also removes the old grant record and node name.
 pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
-    let mut patch = without_record(pod, &names::CONTROLLER_ANNOTATIONS);
+    let mut patch = remove_annotations(pod, &names::CONTROLLER_ANNOTATIONS);
     let finalizers = pod.pointer("/metadata/finalizers");
     if let Some(finalizers) = finalizers.and_then(Value::as_array) {
         let others = finalizers.iter().filter(|it| *it != names::FINALIZER);
@@ -27,14 +27,14 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
             patch.push(add("/metadata/finalizers", json!(others)));
         }
     }
-    let mut asking = names::ASKING_ANNOTATIONS.iter();
-    if !asking.any(|key| text(pod, "annotations", key).is_some()) {
+    let mut request_keys = names::ASKING_ANNOTATIONS.iter();
+    if !request_keys.any(|key| metadata_value(pod, "annotations", key).is_some()) {
         return patch;
     }
     if pod.pointer("/spec/nodeName").is_some() {
         patch.push(remove("/spec/nodeName"));
     }
-    if text(pod, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
+    if metadata_value(pod, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
         patch.push(set(pod, "labels", names::MANAGED, names::MANAGED_VALUE));
     }
     patch.extend(missing_gate(pod));
@@ -53,10 +53,10 @@ fn missing_gate(pod: &Value) -> Option<PatchOperation> {
 }
 
 /// Returns operations that remove the annotations listed in `record`, where present.
-pub(super) fn without_record(object: &Value, record: &[&str]) -> Vec<PatchOperation> {
+pub(super) fn remove_annotations(object: &Value, record: &[&str]) -> Vec<PatchOperation> {
     let mut patch = Vec::new();
     for key in record {
-        if text(object, "annotations", key).is_some() {
+        if metadata_value(object, "annotations", key).is_some() {
             patch.push(remove(&metadata_path("annotations", key)));
         }
     }
@@ -80,13 +80,13 @@ pub(super) fn attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
 
 /// Returns operations that raise the attempt of a pod or Job.
 pub(super) fn raised_attempt(old: &Value, pod: &Value) -> Vec<PatchOperation> {
-    let before = text(old, "annotations", names::ATTEMPT).unwrap_or("0");
-    let counted =
+    let before = metadata_value(old, "annotations", names::ATTEMPT).unwrap_or("0");
+    let is_raisable =
         before.len() <= ATTEMPT_DIGITS_MAX && before.bytes().all(|it| it.is_ascii_digit());
     match before.parse::<u64>() {
-        Ok(number) if counted => {
+        Ok(number) if is_raisable => {
             let raised = number.saturating_add(1).to_string();
-            if text(pod, "annotations", names::ATTEMPT) == Some(&raised) {
+            if metadata_value(pod, "annotations", names::ATTEMPT) == Some(&raised) {
                 return Vec::new();
             }
             vec![set(pod, "annotations", names::ATTEMPT, &raised)]
@@ -105,7 +105,7 @@ pub(super) fn claim_user(claim: &Value, creator: &str) -> Vec<PatchOperation> {
 }
 
 /// Returns the value of a label or annotation.
-pub(super) fn text<'a>(object: &'a Value, map: &str, key: &str) -> Option<&'a str> {
+pub(super) fn metadata_value<'a>(object: &'a Value, map: &str, key: &str) -> Option<&'a str> {
     object.get("metadata")?.get(map)?.get(key)?.as_str()
 }
 
@@ -148,19 +148,19 @@ mod tests {
 
     #[test]
     fn a_pod_is_gated_and_labelled_and_keeps_what_it_has() {
-        let asks = json!({"sluice.dev/slots": "gpu"});
+        let request = json!({"sluice.dev/slots": "gpu"});
         let gated = json!({
-            "metadata": {"annotations": asks, "labels": {"sluice.dev/managed": "true"}},
+            "metadata": {"annotations": request, "labels": {"sluice.dev/managed": "true"}},
             "spec": {"schedulingGates": [{"name": "sluice.dev/slots"}]},
         });
-        let plain = json!({"metadata": {"annotations": asks}, "spec": {}});
+        let plain = json!({"metadata": {"annotations": request}, "spec": {}});
         assert_eq!(patched(&plain, gate), gated);
         let own = json!({
-            "metadata": {"annotations": asks, "labels": {"app": "x", "sluice.dev/managed": "false"}},
+            "metadata": {"annotations": request, "labels": {"app": "x", "sluice.dev/managed": "false"}},
             "spec": {"schedulingGates": [{"name": "other"}]},
         });
         let both = json!({
-            "metadata": {"annotations": asks, "labels": {"app": "x", "sluice.dev/managed": "true"}},
+            "metadata": {"annotations": request, "labels": {"app": "x", "sluice.dev/managed": "true"}},
             "spec": {"schedulingGates": [{"name": "other"}, {"name": "sluice.dev/slots"}]},
         });
         assert_eq!(patched(&own, gate), both);
@@ -217,11 +217,11 @@ mod tests {
 
     #[test]
     fn a_pod_that_its_manifest_has_replaced_goes_on_waiting() {
-        let asks = json!({"sluice.dev/slots": "gpu"});
-        let manifest = json!({"metadata": {"annotations": asks}, "spec": {}});
-        let waits = patched(&manifest, gate);
-        let after = patched(&manifest, |new| attempt(&waits, new));
-        let mut expected = waits.clone();
+        let request = json!({"sluice.dev/slots": "gpu"});
+        let manifest = json!({"metadata": {"annotations": request}, "spec": {}});
+        let waiting = patched(&manifest, gate);
+        let after = patched(&manifest, |new| attempt(&waiting, new));
+        let mut expected = waiting.clone();
         expected["metadata"]["annotations"][names::ATTEMPT] = "1".into();
         assert_eq!(after, expected);
     }

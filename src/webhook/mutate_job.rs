@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::mutate::{raised_attempt as raised, set, text, without_record};
+use super::mutate::{metadata_value, raised_attempt as raised, remove_annotations, set};
 use crate::api::names;
 use crate::controller::translate::{JobWire, add};
 use crate::controller::transport::PatchOperation;
@@ -14,16 +14,16 @@ use crate::controller::transport::PatchOperation;
 ///
 /// If the Job is a copy of an exported one, also removes the old grant record.
 pub(super) fn gate(job: &Value) -> Vec<PatchOperation> {
-    let mut patch = without_record(job, &names::JOB_CONTROLLER_ANNOTATIONS);
+    let mut patch = remove_annotations(job, &names::JOB_CONTROLLER_ANNOTATIONS);
     let read = serde_json::from_value::<JobWire>(job.clone());
     // The API server itself rejects a malformed Job.
     if !read.is_ok_and(|wire| wire.left_alone().is_none()) {
         return patch;
     }
-    if text(job, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
+    if metadata_value(job, "labels", names::MANAGED) != Some(names::MANAGED_VALUE) {
         patch.push(set(job, "labels", names::MANAGED, names::MANAGED_VALUE));
     }
-    patch.extend(suspended(job));
+    patch.extend(suspend(job));
     patch.extend(replace_only_failed(job));
     patch
 }
@@ -47,10 +47,12 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
     if old.pointer("/spec/suspend") != Some(&Value::Bool(true)) {
         return vec![add("/spec/suspend", false.into())];
     }
-    let mut patch = suspended(job);
+    let mut patch = suspend(job);
     let request = names::GRANT_INPUT_ANNOTATIONS;
     let labels = "/metadata/labels";
-    let is_edited = |key: &&str| text(old, "annotations", key) != text(job, "annotations", key);
+    let is_edited = |key: &&str| {
+        metadata_value(old, "annotations", key) != metadata_value(job, "annotations", key)
+    };
     if old.pointer(labels) != job.pointer(labels) || request.iter().any(is_edited) {
         patch.extend(raised(old, job));
     }
@@ -58,7 +60,7 @@ pub(super) fn attempt(old: &Value, job: &Value) -> Vec<PatchOperation> {
 }
 
 /// Returns operations that suspend the Job, unless it is already suspended.
-fn suspended(job: &Value) -> Vec<PatchOperation> {
+fn suspend(job: &Value) -> Vec<PatchOperation> {
     match job.pointer("/spec/suspend") {
         Some(Value::Bool(true)) => Vec::new(),
         _ => vec![add("/spec/suspend", true.into())],
@@ -86,8 +88,8 @@ mod tests {
 
     #[test]
     fn a_job_that_asks_is_suspended_and_labelled() {
-        let asks = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
-        let patch = gate(&job(&asks, &json!({})));
+        let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
+        let patch = gate(&job(&annotations, &json!({})));
         assert_eq!(
             paths(&patch),
             [

@@ -32,18 +32,18 @@ struct UserInfo {
 /// An error while handling a review. The API server then denies the request, as the configuration's
 /// failure policy specifies.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unanswerable {
+pub(super) enum ReviewError {
     #[error("unknown path {0}; expected /gate, /attempt, /claim-user, /job-gate or /job-attempt")]
     UnknownPath(String),
     #[error("invalid admission.k8s.io/v1 AdmissionReview: {0}")]
-    NoReview(serde_json::Error),
+    InvalidReview(serde_json::Error),
     #[error("failed to serialize the patch: {0}")]
-    Unwritable(serde_json::Error),
+    Serialize(serde_json::Error),
 }
 
 /// Returns the response body for a review. `path` names the policy to apply.
-pub(super) fn answer(path: &str, body: &[u8]) -> Result<Vec<u8>, Unanswerable> {
-    let Review { request } = serde_json::from_slice(body).map_err(Unanswerable::NoReview)?;
+pub(super) fn respond(path: &str, body: &[u8]) -> Result<Vec<u8>, ReviewError> {
+    let Review { request } = serde_json::from_slice(body).map_err(ReviewError::InvalidReview)?;
     let patch = match path {
         "/gate" => mutate::gate(&request.object),
         "/attempt" => mutate::attempt(&request.old_object, &request.object),
@@ -51,9 +51,9 @@ pub(super) fn answer(path: &str, body: &[u8]) -> Result<Vec<u8>, Unanswerable> {
         "/job-gate" => mutate_job::replace_only_failed(&request.object),
         "/job-attempt" => mutate_job::attempt(&request.old_object, &request.object),
         "/claim-user" => mutate::claim_user(&request.object, &request.user_info.username),
-        _ => return Err(Unanswerable::UnknownPath(path.to_owned())),
+        _ => return Err(ReviewError::UnknownPath(path.to_owned())),
     };
-    write(&request.uid, &patch).map_err(Unanswerable::Unwritable)
+    write(&request.uid, &patch).map_err(ReviewError::Serialize)
 }
 
 fn write(uid: &str, patch: &[PatchOperation]) -> serde_json::Result<Vec<u8>> {
@@ -87,9 +87,9 @@ mod tests {
 
     /// Returns the patch in the response, or null if there is none.
     fn patch(path: &str, object: &Value, old: &Value) -> Value {
-        let answer = answer(path, &review(object, old)).unwrap();
-        let answer: Value = serde_json::from_slice(&answer).unwrap();
-        let response = &answer["response"];
+        let body = respond(path, &review(object, old)).unwrap();
+        let body: Value = serde_json::from_slice(&body).unwrap();
+        let response = &body["response"];
         assert_eq!(response["uid"], "u-1");
         assert_eq!(response["allowed"], true);
         if response["patchType"].is_null() {
@@ -120,10 +120,10 @@ mod tests {
 
     #[test]
     fn unknown_paths_and_invalid_reviews_are_errors() {
-        let unknown = answer("/mutate", &review(&json!({}), &Value::Null)).unwrap_err();
+        let unknown = respond("/mutate", &review(&json!({}), &Value::Null)).unwrap_err();
         assert!(unknown.to_string().contains("/mutate"), "{unknown}");
         for body in ["", "{}", "[1", r#"{"request": {"uid": "u"}}"#] {
-            assert!(answer("/gate", body.as_bytes()).is_err(), "{body}");
+            assert!(respond("/gate", body.as_bytes()).is_err(), "{body}");
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{debug, warn};
 
-use super::review::{self, Unanswerable};
+use super::review::{self, ReviewError};
 use crate::connections::next;
 
 /// Maximum number of concurrent connections. Further connections wait to be accepted.
@@ -72,7 +72,7 @@ async fn connection(
     let service = service_fn(|request| {
         let stopping = *stopping.borrow();
         async move {
-            let mut response = answer(request).await;
+            let mut response = respond(request).await;
             if stopping {
                 // Make the API server reconnect, so that its next request can reach another
                 // replica.
@@ -91,18 +91,18 @@ async fn connection(
     }
 }
 
-async fn answer(request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn respond(request: Request<Incoming>) -> Response<Full<Bytes>> {
     let path = request.uri().path().to_owned();
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
     let (status, kind, body) = match tokio::time::timeout(CLIENT_TIMEOUT, body).await {
-        Ok(Ok(body)) => match review::answer(&path, &body.to_bytes()) {
-            Ok(answer) => (StatusCode::OK, "application/json", answer),
+        Ok(Ok(body)) => match review::respond(&path, &body.to_bytes()) {
+            Ok(respond) => (StatusCode::OK, "application/json", respond),
             Err(error) => {
                 warn!(%path, %error, "failed to handle admission review");
                 let status = match error {
-                    Unanswerable::UnknownPath(_) => StatusCode::NOT_FOUND,
-                    Unanswerable::NoReview(_) => StatusCode::BAD_REQUEST,
-                    Unanswerable::Unwritable(_) => StatusCode::INTERNAL_SERVER_ERROR,
+                    ReviewError::UnknownPath(_) => StatusCode::NOT_FOUND,
+                    ReviewError::InvalidReview(_) => StatusCode::BAD_REQUEST,
+                    ReviewError::Serialize(_) => StatusCode::INTERNAL_SERVER_ERROR,
                 };
                 (status, "text/plain", error.to_string().into_bytes())
             }
@@ -153,7 +153,7 @@ mod tests {
             });
             done.send(()).unwrap();
         });
-        let rests = is_done.recv_timeout(Duration::from_secs(10));
-        rests.expect("the accept loop never sleeps");
+        let finished = is_done.recv_timeout(Duration::from_secs(10));
+        finished.expect("the accept loop never sleeps");
     }
 }

@@ -16,25 +16,25 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Settings;
-use super::bundle::{self, Entry};
+use super::bundle::{self, BundleEntry};
 use super::certificate::Certificate;
 use super::server::Identity;
 use crate::client::ServerClock;
 
 /// Interval between checks that the certificate is still in `caBundle`.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Check interval while the certificate is missing. A recreated configuration has no `caBundle`,
 /// and pods are denied until the next check.
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for a new certificate to propagate to all API servers.
-const SPREAD: Duration = Duration::from_secs(10);
+const PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 /// Certificate rotation interval: a third of the lifetime.
 const RENEW_AFTER: Duration = Duration::from_secs(24 * 3_600);
 /// Timeout for a single request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Keeps this replica's certificate trusted by the API servers.
-pub(super) struct Trust {
+pub(super) struct CaInjector {
     pub(super) client: Client,
     pub(super) clock: ServerClock,
     pub(super) settings: Settings,
@@ -42,16 +42,16 @@ pub(super) struct Trust {
 
 /// An error while reading or updating the configuration.
 #[derive(Debug, thiserror::Error)]
-enum TrustError {
+enum InjectError {
     #[error("{0}")]
     Server(#[from] kube::Error),
     #[error("timed out waiting for the API server")]
-    NoAnswer(#[from] tokio::time::error::Elapsed),
+    Timeout(#[from] tokio::time::error::Elapsed),
 }
 
 /// The result of checking the configuration.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum InjectionState {
     /// The certificate is in `caBundle`.
     Published,
     /// The configuration does not exist, so API servers do not call the webhook.
@@ -60,13 +60,9 @@ enum State {
     Unpublished,
 }
 
-impl Trust {
+impl CaInjector {
     /// Rotates certificates forever, serving each one only after API servers trust it.
-    pub(super) async fn keep(
-        self,
-        identity: watch::Sender<Identity>,
-        trusted: watch::Sender<bool>,
-    ) {
+    pub(super) async fn run(self, identity: watch::Sender<Identity>, trusted: watch::Sender<bool>) {
         loop {
             // Any response syncs the server clock, against which API servers validate certificates.
             self.configuration().await.ok();
@@ -75,26 +71,26 @@ impl Trust {
                 Err(error) => {
                     let host = &self.settings.host;
                     warn!(%host, %error, "failed to generate a certificate; check that --webhook-host is a DNS name");
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
             };
-            let entry = Entry {
+            let entry = BundleEntry {
                 replica: self.settings.replica.clone(),
                 until: certificate.until,
                 pem: certificate.pem.trim().to_owned(),
             };
-            let mut state = self.introduce(&entry).await;
+            let mut state = self.wait_until_trusted(&entry).await;
             identity.send_replace(Some(certificate.server));
             trusted.send_replace(true);
             let renewal = Instant::now() + RENEW_AFTER;
             while Instant::now() < renewal {
                 let interval = match state {
-                    State::Published => LOOK_EVERY,
-                    State::Unconfigured | State::Unpublished => RETRY_EVERY,
+                    InjectionState::Published => POLL_INTERVAL,
+                    InjectionState::Unconfigured | InjectionState::Unpublished => RETRY_INTERVAL,
                 };
                 tokio::time::sleep(interval).await;
-                state = self.look(&entry, Some(state)).await;
+                state = self.ensure_injected(&entry, Some(state)).await;
             }
         }
     }
@@ -104,59 +100,67 @@ impl Trust {
     ///
     /// The second wait covers an install, where Helm creates the configuration after the
     /// Deployment.
-    async fn introduce(&self, entry: &Entry) -> State {
+    async fn wait_until_trusted(&self, entry: &BundleEntry) -> InjectionState {
         let mut previous = None;
         let mut unconfigured_since = Instant::now();
         loop {
-            let state = self.look(entry, previous).await;
+            let state = self.ensure_injected(entry, previous).await;
             match state {
-                State::Published => {
-                    tokio::time::sleep(SPREAD).await;
+                InjectionState::Published => {
+                    tokio::time::sleep(PROPAGATION_DELAY).await;
                     return state;
                 }
-                State::Unconfigured if unconfigured_since.elapsed() >= SPREAD => return state,
-                State::Unconfigured => {}
-                State::Unpublished => unconfigured_since = Instant::now(),
+                InjectionState::Unconfigured
+                    if unconfigured_since.elapsed() >= PROPAGATION_DELAY =>
+                {
+                    return state;
+                }
+                InjectionState::Unconfigured => {}
+                InjectionState::Unpublished => unconfigured_since = Instant::now(),
             }
             previous = Some(state);
-            tokio::time::sleep(RETRY_EVERY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Adds the certificate to the configuration if it is missing. Logs a missing configuration
     /// once.
-    async fn look(&self, entry: &Entry, previous: Option<State>) -> State {
+    async fn ensure_injected(
+        &self,
+        entry: &BundleEntry,
+        previous: Option<InjectionState>,
+    ) -> InjectionState {
         let name = &self.settings.configuration;
         match self.write(entry).await {
-            Ok(()) => State::Published,
-            Err(TrustError::Server(kube::Error::Api(status))) if status.is_not_found() => {
-                if previous != Some(State::Unconfigured) {
+            Ok(()) => InjectionState::Published,
+            Err(InjectError::Server(kube::Error::Api(status))) if status.is_not_found() => {
+                if previous != Some(InjectionState::Unconfigured) {
                     info!(%name, "MutatingWebhookConfiguration not found; the webhook gates no pods until it is created");
                 }
-                State::Unconfigured
+                InjectionState::Unconfigured
             }
             // Another replica updated the configuration concurrently.
-            Err(TrustError::Server(kube::Error::Api(status))) if status.code == 409 => {
-                State::Unpublished
+            Err(InjectError::Server(kube::Error::Api(status))) if status.code == 409 => {
+                InjectionState::Unpublished
             }
             Err(error) => {
                 warn!(%name, %error, "failed to write the webhook certificate to the caBundle of the MutatingWebhookConfiguration; pods that request slots are denied until this succeeds");
                 // A failed check does not remove a published certificate, and is no reason to poll a failing server faster.
                 previous
-                    .filter(|it| *it == State::Published)
-                    .unwrap_or(State::Unpublished)
+                    .filter(|it| *it == InjectionState::Published)
+                    .unwrap_or(InjectionState::Unpublished)
             }
         }
     }
 
-    async fn write(&self, entry: &Entry) -> Result<(), TrustError> {
+    async fn write(&self, entry: &BundleEntry) -> Result<(), InjectError> {
         let found = self.configuration().await?;
         let webhooks = found.webhooks.iter().flatten();
         let bundles: Vec<(&str, String)> = webhooks
             .map(|it| (it.name.as_str(), text(&it.client_config.ca_bundle)))
             .collect();
         let all: String = bundles.iter().map(|(_, bundle)| bundle.as_str()).collect();
-        let wanted = bundle::with(&all, entry, self.now());
+        let wanted = bundle::merge(&all, entry, self.now());
         if bundles.iter().all(|(_, bundle)| *bundle == wanted) {
             return Ok(());
         }
@@ -176,7 +180,7 @@ impl Trust {
         Ok(())
     }
 
-    async fn configuration(&self) -> Result<MutatingWebhookConfiguration, TrustError> {
+    async fn configuration(&self) -> Result<MutatingWebhookConfiguration, InjectError> {
         let api = self.api();
         let found = api.get(&self.settings.configuration);
         Ok(tokio::time::timeout(REQUEST_TIMEOUT, found).await??)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sluice::client::{AcquireError, Belief, CancellationToken, Client, Loss, TryAcquireError};
+use sluice::client::{AcquireError, CancellationToken, Client, LeaseState, Loss, TryAcquireError};
 
 use super::{SOON, Stage};
 
@@ -17,7 +17,7 @@ pub(crate) async fn slots_are_held_until_they_are_released(stage: &impl Stage) {
         .slots("db", 1)
         .lock("deploy");
     let slots = request.timeout(SOON).acquire().await.unwrap();
-    assert_eq!(slots.state(), Belief::Held);
+    assert_eq!(slots.state(), LeaseState::Held);
     assert_eq!(slots.check(), Ok(()));
     let mut keys: Vec<(String, u32)> = slots
         .tokens()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use sluice::client::{AcquireError, Belief, Event, EventKind, Loss, ReleaseError, RunError};
+use sluice::client::{AcquireError, Event, EventKind, LeaseState, Loss, ReleaseError, RunError};
 
 use super::{SOON, Stage, Told};
 
@@ -20,7 +20,10 @@ pub(crate) async fn slots_are_lost_after_the_longest_hold_time(stage: &impl Stag
         matches!(&loss, Loss::Revoked(why) if why.contains("MaxHold")),
         "{loss}"
     );
-    assert_eq!((slots.state(), slots.check()), (Belief::Lost, Err(loss)));
+    assert_eq!(
+        (slots.state(), slots.check()),
+        (LeaseState::Lost, Err(loss))
+    );
     // The slot is not free before the guard is dropped or its lease has run out.
     let other = client.concurrency("gpu").try_acquire().await;
     assert!(other.is_err(), "{other:?}");

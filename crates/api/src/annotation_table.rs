@@ -105,7 +105,7 @@ const fn other(
 }
 
 /// Names that users and operators set.
-pub(super) const OF_USERS: [AnnotationDoc; 13] = [
+pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
     annotation(
         names::SLOTS,
         &[Resources, GrantInputs, Request, Template],
@@ -182,7 +182,7 @@ pub(super) const OF_USERS: [AnnotationDoc; 13] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const OF_SLUICE: [AnnotationDoc; 10] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 10] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -247,7 +247,7 @@ pub(super) const OF_SLUICE: [AnnotationDoc; 10] = [
 
 /// Returns the annotations in `list`, in table order.
 fn keys(list: KeyList) -> Vec<&'static str> {
-    let rows = OF_USERS.iter().chain(&OF_SLUICE);
+    let rows = USER_NAMES.iter().chain(&SLUICE_NAMES);
     rows.filter(|row| row.lists.contains(&list))
         .map(|row| row.name)
         .collect()
@@ -270,9 +270,9 @@ mod tests {
     #[test]
     fn every_name_of_a_request_is_explained() {
         for name in names::REQUEST_ANNOTATIONS {
-            let mut rows = OF_USERS.iter();
-            let is_there = rows.any(|row| row.name == name && row.kind == "annotation");
-            assert!(is_there, "{name}");
+            let mut rows = USER_NAMES.iter();
+            let is_listed = rows.any(|row| row.name == name && row.kind == "annotation");
+            assert!(is_listed, "{name}");
         }
     }
 

@@ -172,10 +172,10 @@ impl SlotClaimSpec {
     /// pending, this is the requested number. Afterwards, it is the number of granted copies that
     /// the client retains.
     pub fn copies_in(&self, status: &SlotClaimStatus) -> u32 {
-        let asked = self.copies.unwrap_or(1);
+        let requested = self.copies.unwrap_or(1);
         let copies = match status.phase {
-            ClaimPhase::Pending => asked,
-            _ => asked.min(status.copies.unwrap_or(1)),
+            ClaimPhase::Pending => requested,
+            _ => requested.min(status.copies.unwrap_or(1)),
         };
         u32::try_from(copies).unwrap_or(1).max(1)
     }

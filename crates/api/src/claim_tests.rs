@@ -13,24 +13,23 @@ use super::*;
 const DATE_TIME: &str = "[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|1[0-9])[Tt]([01][0-9]):([0-5][0-9]):([0-5][0-9])(\\.[0-9]{1,12})?([Zz]|\\+01:00)";
 
 /// Generates values that a structural schema accepts.
-fn taken(schema: &Value) -> BoxedStrategy<Value> {
-    let bound =
-        |name: &str, otherwise: i64| schema[name].as_f64().map_or(otherwise, |it| it as i64);
+fn accepted_values(schema: &Value) -> BoxedStrategy<Value> {
+    let bound = |name: &str, default: i64| schema[name].as_f64().map_or(default, |it| it as i64);
     let value = match schema["type"].as_str().unwrap() {
         "boolean" => any::<bool>().prop_map(Value::from).boxed(),
         "integer" => {
-            let (least, most) = (bound("minimum", i64::MIN), bound("maximum", i64::MAX));
-            prop_oneof![Just(least), Just(most), least..=most]
+            let (min, max) = (bound("minimum", i64::MIN), bound("maximum", i64::MAX));
+            prop_oneof![Just(min), Just(max), min..=max]
                 .prop_map(Value::from)
                 .boxed()
         }
-        "string" => text(schema),
+        "string" => accepted_strings(schema),
         "array" => {
-            let most = usize::try_from(bound("maxItems", 0).min(3)).unwrap();
-            let items = prop::collection::vec(taken(&schema["items"]), 0..=most);
+            let max = usize::try_from(bound("maxItems", 0).min(3)).unwrap();
+            let items = prop::collection::vec(accepted_values(&schema["items"]), 0..=max);
             items.prop_map(Value::from).boxed()
         }
-        "object" => object(schema),
+        "object" => accepted_objects(schema),
         other => panic!("cannot generate values of type {other}"),
     };
     match schema["nullable"].as_bool() {
@@ -39,25 +38,25 @@ fn taken(schema: &Value) -> BoxedStrategy<Value> {
     }
 }
 
-fn text(schema: &Value) -> BoxedStrategy<Value> {
+fn accepted_strings(schema: &Value) -> BoxedStrategy<Value> {
     let regex = match (&schema["enum"], &schema["pattern"], &schema["format"]) {
-        (Value::Array(words), ..) => return prop::sample::select(words.clone()).boxed(),
+        (Value::Array(variants), ..) => return prop::sample::select(variants.clone()).boxed(),
         (_, Value::String(pattern), _) => pattern.trim_matches(['^', '$']).to_owned(),
         (.., Value::String(format)) if format == "date-time" => DATE_TIME.to_owned(),
         (.., Value::Null) => ".{1,20}".to_owned(),
         other => panic!("cannot generate values for {other:?}"),
     };
-    let texts = proptest::string::string_regex(&regex).unwrap();
-    texts.prop_map(Value::from).boxed()
+    let strings = proptest::string::string_regex(&regex).unwrap();
+    strings.prop_map(Value::from).boxed()
 }
 
 /// Generates objects with all required fields and any subset of the optional ones.
-fn object(schema: &Value) -> BoxedStrategy<Value> {
+fn accepted_objects(schema: &Value) -> BoxedStrategy<Value> {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     let fields = schema["properties"].as_object().unwrap().iter();
     let fields: Vec<_> = fields
         .map(|(name, schema)| {
-            let value = taken(schema);
+            let value = accepted_values(schema);
             let value = match required.contains(&json!(name)) {
                 true => value.prop_map(Some).boxed(),
                 false => prop::option::of(value).boxed(),
@@ -66,23 +65,23 @@ fn object(schema: &Value) -> BoxedStrategy<Value> {
         })
         .collect();
     let objects = fields.prop_map(|fields| {
-        let given = fields
+        let present = fields
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
-        json!(given.collect::<BTreeMap<String, Value>>())
+        json!(present.collect::<BTreeMap<String, Value>>())
     });
     objects.boxed()
 }
 
 fn spec() -> BoxedStrategy<Value> {
     let crd = serde_json::to_value(crd()).unwrap();
-    taken(&crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"])
+    accepted_values(&crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"])
 }
 
 proptest! {
     #[test]
     fn every_spec_that_the_schema_accepts_can_be_read(spec in spec()) {
-        let read = SlotClaimSpec::deserialize(&spec);
-        prop_assert!(read.is_ok(), "{spec}: {read:?}");
+        let parsed = SlotClaimSpec::deserialize(&spec);
+        prop_assert!(parsed.is_ok(), "{spec}: {parsed:?}");
     }
 }

@@ -161,13 +161,13 @@ mod tests {
             word.starts_with(|c: char| c.is_ascii_uppercase())
                 && word.chars().all(|c| c.is_ascii_alphabetic())
         };
-        let words = ledger.split('"').skip(1).step_by(2);
-        let spoken: BTreeSet<&str> = words.filter(camel_case).collect();
+        let literals = ledger.split('"').skip(1).step_by(2);
+        let used: BTreeSet<&str> = literals.filter(camel_case).collect();
         let types = ConditionType::ALL.iter().map(|type_| type_.as_str());
         let reasons = ConditionReason::ALL.iter().map(|reason| reason.as_str());
         let known: BTreeSet<&str> = types.chain(reasons).collect();
         assert_eq!(
-            spoken, known,
+            used, known,
             "left: crates/core/src/messages/conditions.rs, right: crates/api/src/conditions.rs"
         );
     }

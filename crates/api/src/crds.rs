@@ -108,7 +108,7 @@ mod tests {
             let crd = serde_json::to_value(crd).unwrap();
             let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
             walk("", schema, &mut |path, schema| {
-                let foreign = path.contains(".conditions[]") || path.contains(".selector");
+                let is_external = path.contains(".conditions[]") || path.contains(".selector");
                 assert!(
                     schema.get("x-kubernetes-preserve-unknown-fields").is_none(),
                     "{path} preserves unknown fields"
@@ -118,12 +118,12 @@ mod tests {
                     !format.starts_with("uint"),
                     "{path} has a format that API servers do not support"
                 );
-                let nameless = path.is_empty() || path.ends_with(']');
+                let is_unnamed = path.is_empty() || path.ends_with(']');
                 assert!(
-                    nameless || schema["description"].is_string(),
+                    is_unnamed || schema["description"].is_string(),
                     "{path} has no description"
                 );
-                if foreign {
+                if is_external {
                     return;
                 }
                 let bounded = |limit: &str| schema.get(limit).is_some();

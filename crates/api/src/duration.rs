@@ -52,12 +52,12 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
         if digits == 0 || digits > MAX_DIGITS {
             return Err(BadDuration::Form);
         }
-        let (number, unit_on) = rest.split_at(digits);
+        let (number, suffix) = rest.split_at(digits);
         let number: u64 = number.parse().map_err(|_| BadDuration::Form)?;
-        if unit_on.is_empty() {
+        if suffix.is_empty() {
             return Err(BadDuration::Unit { number });
         }
-        let (milliseconds, after) = unit(unit_on).ok_or(BadDuration::Form)?;
+        let (milliseconds, after) = parse_unit(suffix).ok_or(BadDuration::Form)?;
         // Cannot overflow: the sum is at most 4 * 99999 hours.
         total = total.saturating_add(Duration::from_millis(number.saturating_mul(milliseconds)));
         rest = after;
@@ -73,7 +73,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
 }
 
 /// Parses a leading unit. Returns its length in milliseconds and the remaining input.
-fn unit(text: &str) -> Option<(u64, &str)> {
+fn parse_unit(text: &str) -> Option<(u64, &str)> {
     const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
     UNITS
         .iter()
@@ -105,8 +105,8 @@ mod tests {
 
         #[test]
         fn sums_of_pairs(h in 0u64..99, m in 0u64..99, s in 1u64..99) {
-            let read = parse_duration(&format!("{h}h{m}m{s}s"));
-            prop_assert_eq!(read, Ok(Duration::from_secs(h * 3600 + m * 60 + s)));
+            let parsed = parse_duration(&format!("{h}h{m}m{s}s"));
+            prop_assert_eq!(parsed, Ok(Duration::from_secs(h * 3600 + m * 60 + s)));
         }
     }
 }

@@ -188,10 +188,10 @@ impl GrantedLease {
         if !(0..=MAX_TOKEN).contains(&self.token) {
             return Err("token");
         }
-        let most_slots = MAX_WEIGHT.saturating_mul(u32::try_from(MAX_ENTRIES).unwrap_or(u32::MAX));
+        let max_slots = MAX_WEIGHT.saturating_mul(u32::try_from(MAX_ENTRIES).unwrap_or(u32::MAX));
         let amount = match (self.kind, self.slots, self.mode) {
             (GrantedKind::ConcurrencyLimit, Some(slots), None)
-                if (1..=most_slots).contains(&slots) =>
+                if (1..=max_slots).contains(&slots) =>
             {
                 Amount::Slots(slots)
             }
@@ -281,21 +281,21 @@ mod tests {
 
     #[test]
     fn leases_that_no_controller_writes_are_refused() {
-        let refused = |field: &'static str, change: &dyn Fn(&mut GrantedLease)| {
+        let assert_rejected = |field: &'static str, change: &dyn Fn(&mut GrantedLease)| {
             let mut granted = granted();
             change(&mut granted.leases[1]);
-            let read = Granted::parse(&granted.render().unwrap());
-            assert_eq!(read, Err(BadRecord::Lease { position: 2, field }));
+            let parsed = Granted::parse(&granted.render().unwrap());
+            assert_eq!(parsed, Err(BadRecord::Lease { position: 2, field }));
         };
-        refused("slots", &|lease| lease.slots = Some(0));
-        refused("slots", &|lease| lease.slots = None);
-        refused("slots", &|lease| lease.mode = Some(LockMode::Shared));
-        refused("mode", &|lease| lease.kind = GrantedKind::Lock);
-        refused("token", &|lease| lease.token = -1);
-        refused("token", &|lease| lease.token = MAX_TOKEN + 1);
-        refused("uid", &|lease| lease.uid = String::new());
-        refused("namespace or key", &|lease| lease.key = "A".to_owned());
-        refused("namespace or key", &|lease| {
+        assert_rejected("slots", &|lease| lease.slots = Some(0));
+        assert_rejected("slots", &|lease| lease.slots = None);
+        assert_rejected("slots", &|lease| lease.mode = Some(LockMode::Shared));
+        assert_rejected("mode", &|lease| lease.kind = GrantedKind::Lock);
+        assert_rejected("token", &|lease| lease.token = -1);
+        assert_rejected("token", &|lease| lease.token = MAX_TOKEN + 1);
+        assert_rejected("uid", &|lease| lease.uid = String::new());
+        assert_rejected("namespace or key", &|lease| lease.key = "A".to_owned());
+        assert_rejected("namespace or key", &|lease| {
             lease.namespace = "a/b".to_owned()
         });
     }

@@ -91,7 +91,7 @@ impl Key {
     pub fn from_object_name(name: &str) -> Result<Self, BadKey> {
         check_segments(name, "--")?;
         let text = name.replace("--", ":");
-        within_length(&text)?;
+        check_length(&text)?;
         Ok(Self(text))
     }
 
@@ -135,7 +135,7 @@ impl Key {
     pub fn child(&self, worker: &str) -> Result<Self, BadKey> {
         check_segment(worker)?;
         let text = format!("{self}:{worker}");
-        within_length(&text)?;
+        check_length(&text)?;
         Ok(Self(text))
     }
 
@@ -156,7 +156,7 @@ impl Key {
     /// Validates like [`Key::parse`], without copying the input.
     fn check(text: &str) -> Result<(), BadKey> {
         check_segments(text, ":")?;
-        within_length(text)
+        check_length(text)
     }
 }
 
@@ -221,15 +221,15 @@ impl FromStr for QualifiedKey {
 /// Quotes untrusted input for a message, escaped and truncated to fit in a condition.
 #[doc(hidden)]
 pub fn quoted(text: &str) -> String {
-    let mut shown: String = text
+    let mut escaped: String = text
         .chars()
         .take(MAX_QUOTED)
         .flat_map(char::escape_debug)
         .collect();
     if text.chars().nth(MAX_QUOTED).is_some() {
-        shown.push('…');
+        escaped.push('…');
     }
-    format!("\"{shown}\"")
+    format!("\"{escaped}\"")
 }
 
 fn check_segments(text: &str, separator: &str) -> Result<(), BadKey> {
@@ -265,9 +265,12 @@ fn check_segment(segment: &str) -> Result<(), BadKey> {
 /// Checks that `namespace` is a DNS label.
 fn check_namespace(namespace: &str) -> Result<(), BadKey> {
     let bytes = namespace.as_bytes();
-    let legal = |b: &u8| b.is_ascii_lowercase() || b.is_ascii_digit();
-    let edges = bytes.first().is_some_and(legal) && bytes.last().is_some_and(legal);
-    if edges && bytes.len() <= MAX_NAMESPACE_LENGTH && bytes.iter().all(|b| legal(b) || *b == b'-')
+    let is_alphanumeric = |b: &u8| b.is_ascii_lowercase() || b.is_ascii_digit();
+    let edges =
+        bytes.first().is_some_and(is_alphanumeric) && bytes.last().is_some_and(is_alphanumeric);
+    if edges
+        && bytes.len() <= MAX_NAMESPACE_LENGTH
+        && bytes.iter().all(|b| is_alphanumeric(b) || *b == b'-')
     {
         return Ok(());
     }
@@ -277,9 +280,9 @@ fn check_namespace(namespace: &str) -> Result<(), BadKey> {
 }
 
 /// Checks that the key's object name fits in [`MAX_NAME_LENGTH`].
-fn within_length(text: &str) -> Result<(), BadKey> {
-    let doubled = text.bytes().filter(|b| *b == b':').count();
-    if text.len() + doubled > MAX_NAME_LENGTH {
+fn check_length(text: &str) -> Result<(), BadKey> {
+    let colons = text.bytes().filter(|b| *b == b':').count();
+    if text.len() + colons > MAX_NAME_LENGTH {
         Err(BadKey::TooLong)
     } else {
         Ok(())

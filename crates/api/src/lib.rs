@@ -65,15 +65,15 @@ pub use status::{
 /// Returns the CRDs of all kinds.
 pub fn all_crds() -> Vec<CustomResourceDefinition> {
     vec![
-        all_defaults(ConcurrencyLimit::crd()),
-        all_defaults(Lock::crd()),
+        with_default_spec(ConcurrencyLimit::crd()),
+        with_default_spec(Lock::crd()),
         claim::crd(),
     ]
 }
 
 /// Defaults `spec` to `{}`, so that an object can be created without one. Every field of the spec
 /// must have a default.
-fn all_defaults(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
+fn with_default_spec(mut crd: CustomResourceDefinition) -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         let schema = version.schema.as_mut();
         let schema = schema.and_then(|it| it.open_api_v3_schema.as_mut());

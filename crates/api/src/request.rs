@@ -195,13 +195,13 @@ fn parse_rates(value: &str, others: &[Mention]) -> Result<Vec<Mention>, Problem>
 }
 
 fn parse_limits(value: &str, amount: fn(u32) -> Amount) -> Result<Vec<Mention>, Problem> {
-    entries(value, "limit", |entry| {
+    parse_entries(value, "limit", |entry| {
         let (name, weight) = match entry.split_once('=') {
             Some((name, weight)) => (name, Some(weight)),
             None => (entry, None),
         };
         let QualifiedKey { namespace, key } =
-            named(name, LIMIT_PREFIX).map_err(|problem| Problem::Key {
+            parse_entry_key(name, LIMIT_PREFIX).map_err(|problem| Problem::Key {
                 entry: quoted(entry),
                 problem,
             })?;
@@ -220,7 +220,7 @@ fn parse_limits(value: &str, amount: fn(u32) -> Amount) -> Result<Vec<Mention>, 
 }
 
 fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
-    entries(value, "lock", |entry| {
+    parse_entries(value, "lock", |entry| {
         if entry.contains('=') {
             return Err(Problem::LockWeight {
                 entry: quoted(entry),
@@ -238,7 +238,8 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
             entry: quoted(entry),
             problem,
         };
-        let QualifiedKey { namespace, key } = named(name, LOCK_PREFIX).map_err(bad_key)?;
+        let QualifiedKey { namespace, key } =
+            parse_entry_key(name, LOCK_PREFIX).map_err(bad_key)?;
         key.check_lock().map_err(bad_key)?;
         Ok(Mention {
             namespace,
@@ -250,13 +251,13 @@ fn parse_locks(value: &str) -> Result<Vec<Mention>, Problem> {
 
 /// Parses an entry's key, which can have the kind prefix that the CLI prints: `lock/deploy` is the
 /// same as `deploy`.
-fn named(name: &str, kind: &str) -> Result<QualifiedKey, BadKey> {
+fn parse_entry_key(name: &str, kind: &str) -> Result<QualifiedKey, BadKey> {
     let bare = name.strip_prefix(kind).filter(|rest| !rest.contains('/'));
     QualifiedKey::parse(bare.unwrap_or(name))
 }
 
 /// Splits `value` at commas, trims whitespace and parses each entry.
-fn entries(
+fn parse_entries(
     value: &str,
     what: &'static str,
     parse: impl Fn(&str) -> Result<Mention, Problem>,

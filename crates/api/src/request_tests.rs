@@ -16,7 +16,7 @@ struct Case {
     end: String,
     ok: Option<String>,
     error: Option<String>,
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     policy: bool,
 }
 
@@ -24,7 +24,7 @@ fn one() -> usize {
     1
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -49,8 +49,8 @@ fn canonical(annotation: &str, spec: &RequestSpec) -> String {
     match annotation {
         names::SLOTS | names::LOCKS | names::RATE_LIMITS => {
             let for_rate = annotation == names::RATE_LIMITS;
-            let is_read = |it: &&Mention| matches!(it.amount, Amount::Rate(_)) == for_rate;
-            let read = spec.mentions.iter().filter(is_read);
+            let is_selected = |it: &&Mention| matches!(it.amount, Amount::Rate(_)) == for_rate;
+            let read = spec.mentions.iter().filter(is_selected);
             read.map(Mention::to_string).collect::<Vec<_>>().join(", ")
         }
         names::TIMEOUT => format!("{}ms", spec.timeout.expect("a timeout").as_millis()),

@@ -11,7 +11,7 @@ use crate::all_crds;
 /// The path of the OpenAPI document for Sluice's kinds, which every authenticated user can read.
 pub const DOCUMENT: &str = "/openapi/v3/apis/sluice.dev/v1alpha1";
 /// The maximum number of fields to list in a message. The rest are only counted.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 /// The schema keywords that set upper bounds.
 const BOUNDS: [&str; 4] = ["maximum", "maxItems", "maxLength", "maxProperties"];
 /// Fields that an older CRD may prune without harm, because their readers have a fallback.
@@ -23,37 +23,37 @@ pub fn document_lacks(document: &Value) -> String {
     let schemas = document["components"]["schemas"].as_object();
     let schema_of = |kind: &str| {
         let mut all = schemas.into_iter().flatten();
-        let is_it = |schema: &Value| {
+        let has_kind = |schema: &Value| {
             let kinds = schema["x-kubernetes-group-version-kind"].as_array();
             kinds.is_some_and(|kinds| kinds.iter().any(|it| it["kind"] == kind))
         };
-        all.find(|(_, schema)| is_it(schema))
+        all.find(|(_, schema)| has_kind(schema))
             .map(|(_, schema)| schema)
     };
-    let mut lacking = Vec::new();
+    let mut missing = Vec::new();
     for crd in all_crds() {
         // A kind that is not installed at all is reported by its watch.
         if let Some(served) = schema_of(&crd.spec.names.kind) {
-            lacking.extend(lacks(
+            missing.extend(missing_features(
                 &serde_json::to_value(&crd).unwrap_or_default(),
                 served,
             ));
         }
     }
-    named(&lacking)
+    summarize(&missing)
 }
 
 /// Describes the schema features that are missing from an installed CRD. Returns an empty string if
 /// there are none.
 pub fn crd_lacks(ours: &Value, served: &Value) -> String {
-    named(&lacks(ours, schema(served)))
+    summarize(&missing_features(ours, schema(served)))
 }
 
 fn schema(crd: &Value) -> &Value {
     &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
 }
 
-fn lacks(crd: &Value, served: &Value) -> Vec<String> {
+fn missing_features(crd: &Value, served: &Value) -> Vec<String> {
     let kind = crd["spec"]["names"]["kind"].as_str().unwrap_or_default();
     let mut found = Vec::new();
     for part in ["spec", "status"] {
@@ -108,9 +108,13 @@ fn compare(path: &str, ours: &Value, served: &Value, found: &mut Vec<String>) {
     }
 }
 
-fn named(lacking: &[String]) -> String {
-    let first: Vec<&str> = lacking.iter().take(NAMED_MAX).map(String::as_str).collect();
-    match lacking.len().saturating_sub(NAMED_MAX) {
+fn summarize(missing: &[String]) -> String {
+    let first: Vec<&str> = missing
+        .iter()
+        .take(LISTED_MAX)
+        .map(String::as_str)
+        .collect();
+    match missing.len().saturating_sub(LISTED_MAX) {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
     }
@@ -162,9 +166,9 @@ mod tests {
             "required",
             json!(["uid", "kind"]),
         );
-        let lacking = crd_lacks(&ours, &older);
+        let missing = crd_lacks(&ours, &older);
         assert_eq!(
-            lacking,
+            missing,
             "ConcurrencyLimit.spec.order: Backfill, the maximum of ConcurrencyLimit.spec.slots, \
              ConcurrencyLimit.status.leases[] without kind"
         );
@@ -180,11 +184,11 @@ mod tests {
             let first = format!("tests/earlier/4aa6088/crds/{}.yaml", crd.spec.names.plural);
             let first: Value = serde_yaml::from_str(&read(&first)).unwrap();
             let ours = serde_json::to_value(&crd).unwrap();
-            let lacking = lacks(&ours, schema(&first)).into_iter();
-            for setting in lacking.filter(|it| it.contains(".spec")) {
-                let told = document.contains(&format!("`{setting}`"));
+            let missing = missing_features(&ours, schema(&first)).into_iter();
+            for setting in missing.filter(|it| it.contains(".spec")) {
+                let is_documented = document.contains(&format!("`{setting}`"));
                 assert!(
-                    told,
+                    is_documented,
                     "docs/operations.md, \"Settings that are dropped\", lacks `{setting}`"
                 );
             }

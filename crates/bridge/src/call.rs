@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     CallError, Cancel, Cancelled, IoThread, Job, Portal,
-    shared::{Claim, pair},
+    shared::{CallReceiver, pair},
 };
 
 /// Work that [`call`] accepts: a closure for any portal, or a future for an [`IoThread`].
@@ -67,11 +67,11 @@ where
     type Output = T;
 
     fn start(self, portal: &P, cancel: Cancel) -> Call<T> {
-        let (runner, claim) = pair(cancel, portal.name(), portal.thread(), false);
+        let (runner, receiver) = pair(cancel, portal.name(), portal.thread(), false);
         if let Err(closed) = portal.submit(Job::new(|| runner.run(self))) {
-            claim.shared.refuse(closed);
+            receiver.shared.reject(closed);
         }
-        Call { claim }
+        Call { receiver }
     }
 }
 
@@ -83,11 +83,11 @@ where
     type Output = F::Output;
 
     fn start(self, portal: &IoThread, cancel: Cancel) -> Call<F::Output> {
-        let (runner, claim) = pair(cancel, portal.name(), portal.thread(), true);
+        let (runner, receiver) = pair(cancel, portal.name(), portal.thread(), true);
         if let Err(closed) = portal.start_future(runner, self) {
-            claim.shared.refuse(closed);
+            receiver.shared.reject(closed);
         }
-        Call { claim }
+        Call { receiver }
     }
 }
 
@@ -150,7 +150,7 @@ where
 /// ```
 #[must_use = "dropping a call cancels it; wait for it, await it or detach it"]
 pub struct Call<T> {
-    claim: Claim<T>,
+    receiver: CallReceiver<T>,
 }
 
 impl<T> Call<T> {
@@ -166,7 +166,7 @@ impl<T> Call<T> {
     /// unfinished call on an I/O thread, or on the thread that must run it, fails with
     /// [`Closed::OwnThread`](super::Closed::OwnThread).
     pub fn result(self) -> Result<T, CallError> {
-        self.claim.wait(None, None)
+        self.receiver.wait(None, None)
     }
 
     /// Cancels the call. Queued work never runs, running work is signalled to stop, and a completed
@@ -177,28 +177,28 @@ impl<T> Call<T> {
     pub fn cancel(&self) -> bool {
         // Cancel before checking the state: a call that completes in between has either observed
         // the cancellation or is no longer open.
-        self.claim.shared.cancel.cancel();
-        self.claim.shared.is_cancelled()
+        self.receiver.shared.cancel.cancel();
+        self.receiver.shared.is_cancelled()
     }
 
     /// Returns a [`Cancel`] that cancels only this call.
     pub fn cancel_handle(&self) -> Cancel {
-        self.claim.shared.cancel.clone()
+        self.receiver.shared.cancel.clone()
     }
 
     /// Returns whether the call has completed.
     pub fn is_done(&self) -> bool {
-        !self.claim.shared.is_open()
+        !self.receiver.shared.is_open()
     }
 
     /// Lets the work continue in the background, discarding its result.
     pub fn detach(mut self) {
-        self.claim.cancel_on_drop = false;
+        self.receiver.cancel_on_drop = false;
     }
 
     /// Returns the receiving half, for custom wait loops.
-    pub(super) fn claim(&self) -> &Claim<T> {
-        &self.claim
+    pub(super) fn receiver(&self) -> &CallReceiver<T> {
+        &self.receiver
     }
 }
 
@@ -208,10 +208,11 @@ impl<T> IntoFuture for Call<T> {
 
     /// Returns a future for the result, which works on any executor.
     fn into_future(self) -> CallFuture<T> {
-        let shared = &self.claim.shared;
+        let shared = &self.receiver.shared;
         CallFuture {
-            cancelled: (!shared.timed).then(|| Box::pin(shared.cancel.cancelled())),
-            claim: self.claim,
+            cancelled: (!shared.runner_enforces_deadline)
+                .then(|| Box::pin(shared.cancel.cancelled())),
+            receiver: self.receiver,
         }
     }
 }
@@ -220,7 +221,7 @@ impl<T> fmt::Debug for Call<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Call")
             .field("done", &self.is_done())
-            .field("cancel", &self.claim.shared.cancel)
+            .field("cancel", &self.receiver.shared.cancel)
             .finish_non_exhaustive()
     }
 }
@@ -237,7 +238,7 @@ impl<T> fmt::Debug for Call<T> {
 /// ```
 #[must_use = "futures do nothing unless awaited; dropping this one cancels the work"]
 pub struct CallFuture<T> {
-    claim: Claim<T>,
+    receiver: CallReceiver<T>,
     /// `None` if the runner enforces the deadline.
     cancelled: Option<Pin<Box<Cancelled>>>,
 }
@@ -246,7 +247,7 @@ impl<T> Future for CallFuture<T> {
     type Output = Result<T, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<Self::Output> {
-        if let Some(outcome) = self.claim.shared.take(task.waker()) {
+        if let Some(outcome) = self.receiver.shared.take(task.waker()) {
             return Poll::Ready(outcome);
         }
         let Some(cancelled) = &mut self.cancelled else {
@@ -254,7 +255,7 @@ impl<T> Future for CallFuture<T> {
         };
         match cancelled.as_mut().poll(task) {
             Poll::Pending => Poll::Pending,
-            Poll::Ready(error) => Poll::Ready(self.claim.shared.abandon(error)),
+            Poll::Ready(error) => Poll::Ready(self.receiver.shared.abandon(error)),
         }
     }
 }
@@ -262,7 +263,7 @@ impl<T> Future for CallFuture<T> {
 impl<T> fmt::Debug for CallFuture<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CallFuture")
-            .field("cancel", &self.claim.shared.cancel)
+            .field("cancel", &self.receiver.shared.cancel)
             .finish_non_exhaustive()
     }
 }

@@ -27,7 +27,7 @@ thread_local! {
 }
 
 /// The next listener ID.
-static LISTENERS: AtomicU64 = AtomicU64::new(0);
+static NEXT_LISTENER_ID: AtomicU64 = AtomicU64::new(0);
 
 /// A cancellation token with an optional deadline. Clones share the same state.
 ///
@@ -60,22 +60,22 @@ pub struct Cancel {
 struct Node {
     parent: Option<Cancel>,
     deadline: Option<Instant>,
-    state: Mutex<State>,
+    state: Mutex<NodeState>,
 }
 
 impl Drop for Node {
     /// Drops the ancestors iteratively. The chain is as long as calls are nested, so recursion
     /// could overflow the stack.
     fn drop(&mut self) {
-        let mut above = self.parent.take();
-        while let Some(Cancel { node }) = above {
-            above = Arc::into_inner(node).and_then(|mut node| node.parent.take());
+        let mut ancestor = self.parent.take();
+        while let Some(Cancel { node }) = ancestor {
+            ancestor = Arc::into_inner(node).and_then(|mut node| node.parent.take());
         }
     }
 }
 
 #[derive(Default)]
-struct State {
+struct NodeState {
     cancelled: bool,
     shields: usize,
     /// One waker for each thread or task waiting on this node or a descendant.
@@ -223,13 +223,13 @@ impl Cancel {
     }
 
     /// Registers `waker` to be woken on every state change, until the returned guard is dropped.
-    pub(super) fn listen(&self, waker: &Waker) -> Listening {
-        let id = LISTENERS.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn listen(&self, waker: &Waker) -> ListenerGuard {
+        let id = NEXT_LISTENER_ID.fetch_add(1, Ordering::Relaxed);
         for Cancel { node } in self.chain() {
-            let former = lock(&node.state).listeners.insert(id, waker.clone());
-            debug_assert!(former.is_none(), "listener IDs are unique");
+            let previous = lock(&node.state).listeners.insert(id, waker.clone());
+            debug_assert!(previous.is_none(), "listener IDs are unique");
         }
-        Listening {
+        ListenerGuard {
             cancel: self.clone(),
             id,
         }
@@ -289,12 +289,12 @@ impl Drop for Shield {
 }
 
 /// A waker's registration with a [`Cancel`] and all of its ancestors. Unregisters on drop.
-pub(super) struct Listening {
+pub(super) struct ListenerGuard {
     cancel: Cancel,
     id: u64,
 }
 
-impl Drop for Listening {
+impl Drop for ListenerGuard {
     fn drop(&mut self) {
         for Cancel { node } in self.cancel.chain() {
             let waker = lock(&node.state).listeners.remove(&self.id);

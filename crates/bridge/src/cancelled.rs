@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use super::{CallError, Cancel, Closed, cancel::Listening};
+use super::{CallError, Cancel, Closed, cancel::ListenerGuard};
 
 /// A future that completes at a deadline, or fails if no thread can run the timer.
 pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
@@ -31,7 +31,7 @@ pub(super) type Timer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Sen
 #[must_use = "futures do nothing unless awaited"]
 pub struct Cancelled {
     cancel: Cancel,
-    listening: Option<(Waker, Listening)>,
+    listener: Option<(Waker, ListenerGuard)>,
     timer: Option<(Instant, Timer)>,
     make_timer: fn(Instant) -> Timer,
 }
@@ -40,7 +40,7 @@ impl Cancelled {
     pub(super) fn new(cancel: &Cancel, make_timer: fn(Instant) -> Timer) -> Cancelled {
         Cancelled {
             cancel: cancel.clone(),
-            listening: None,
+            listener: None,
             timer: None,
             make_timer,
         }
@@ -53,10 +53,10 @@ impl Future for Cancelled {
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<CallError> {
         let this = &mut *self;
         // Register the waker before checking, to avoid a lost wakeup.
-        let known = this.listening.as_ref();
-        if !known.is_some_and(|(waker, _)| waker.will_wake(task.waker())) {
-            let listening = this.cancel.listen(task.waker());
-            this.listening = Some((task.waker().clone(), listening));
+        let registered = this.listener.as_ref();
+        if !registered.is_some_and(|(waker, _)| waker.will_wake(task.waker())) {
+            let listener = this.cancel.listen(task.waker());
+            this.listener = Some((task.waker().clone(), listener));
         }
         loop {
             let deadline = this.cancel.next_deadline();

@@ -37,7 +37,7 @@ pub const IO_JOBS: usize = 16_384;
 pub const IO_TIMERS: usize = 16_384;
 
 thread_local! {
-    static HERE: RefCell<Option<Arc<Engine>>> = const { RefCell::new(None) };
+    static CURRENT_ENGINE: RefCell<Option<Arc<Engine>>> = const { RefCell::new(None) };
 }
 
 /// State shared by the thread, its tasks and its handles.
@@ -45,7 +45,7 @@ pub(super) struct Engine {
     name: String,
     pub(super) thread: ThreadId,
     handle: Handle,
-    gate: Mutex<Gate>,
+    state: Mutex<EngineState>,
     /// Notified when no jobs remain.
     idle: Condvar,
     /// Notified to stop the thread.
@@ -54,7 +54,7 @@ pub(super) struct Engine {
 }
 
 #[derive(Default)]
-struct Gate {
+struct EngineState {
     closed: bool,
     ended: bool,
     jobs: usize,
@@ -62,7 +62,7 @@ struct Gate {
 }
 
 /// A permit for one job or timer, released on drop.
-struct Place {
+struct Permit {
     engine: Arc<Engine>,
     timer: bool,
 }
@@ -72,27 +72,27 @@ impl Engine {
     /// another.
     pub(super) fn start(name: &str) -> io::Result<Arc<Engine>> {
         let (sender, receiver) = mpsc::sync_channel(1);
-        let named = name.to_owned();
+        let thread_name = name.to_owned();
         let body = move || {
             let runtime = match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(sender.send(Err(error))),
             };
             let engine = Arc::new(Engine {
-                name: named,
+                name: thread_name,
                 thread: thread::current().id(),
                 handle: runtime.handle().clone(),
-                gate: Mutex::default(),
+                state: Mutex::default(),
                 idle: Condvar::new(),
                 ended: Notify::new(),
                 closing: Cancel::new(),
             });
-            HERE.set(Some(Arc::clone(&engine)));
+            CURRENT_ENGINE.set(Some(Arc::clone(&engine)));
             if sender.send(Ok(Arc::clone(&engine))).is_err() {
                 return;
             }
             runtime.block_on(engine.ended.notified());
-            lock(&engine.gate).ended = true;
+            lock(&engine.state).ended = true;
             // Drop the remaining tasks without waiting for blocking ones.
             runtime.shutdown_background();
         };
@@ -100,18 +100,18 @@ impl Engine {
         receiver.recv().map_err(io::Error::other)?
     }
 
-    fn enter(self: &Arc<Self>, timer: bool) -> Result<Place, Closed> {
-        let mut gate = lock(&self.gate);
+    fn acquire(self: &Arc<Self>, timer: bool) -> Result<Permit, Closed> {
+        let mut state = lock(&self.state);
         // Work that is still draining may need timers.
-        let closed = if timer { gate.ended } else { gate.closed };
+        let closed = if timer { state.ended } else { state.closed };
         let (held, bound) = match timer {
-            true => (&mut gate.timers, IO_TIMERS),
-            false => (&mut gate.jobs, IO_JOBS),
+            true => (&mut state.timers, IO_TIMERS),
+            false => (&mut state.jobs, IO_JOBS),
         };
         Closed::check(&self.name, closed, *held, bound)?;
         *held += 1;
         let engine = Arc::clone(self);
-        Ok(Place { engine, timer })
+        Ok(Permit { engine, timer })
     }
 
     /// Spawns a future on the thread, unless the thread is closed or at capacity.
@@ -119,34 +119,34 @@ impl Engine {
         self: &Arc<Self>,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), Closed> {
-        let place = self.enter(false)?;
+        let permit = self.acquire(false)?;
         self.handle.spawn(async move {
-            let _place = place;
+            let _permit = permit;
             work.await;
         });
         Ok(())
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !lock(&self.gate).closed
+        !lock(&self.state).closed
     }
 
     pub(super) fn close(&self) {
-        let mut gate = lock(&self.gate);
-        gate.closed = true;
-        if gate.jobs == 0 {
+        let mut state = lock(&self.state);
+        state.closed = true;
+        if state.jobs == 0 {
             self.ended.notify_one();
         }
-        drop(gate);
+        drop(state);
         self.closing.cancel();
     }
 
     pub(super) fn timer(self: &Arc<Self>, deadline: Instant) -> Result<Timer, Closed> {
-        let place = self.enter(true)?;
+        let permit = self.acquire(true)?;
         let portal = self.name.clone();
         let ended = CallError::from(Closed::Ended { portal });
         let mut task = AbortOnDrop(self.handle.spawn(async move {
-            let _place = place;
+            let _permit = permit;
             sleep_until(deadline.into()).await;
         }));
         Ok(Box::pin(
@@ -158,31 +158,31 @@ impl Engine {
     pub(super) fn drain(&self, within: Duration) -> usize {
         self.close();
         let until = Instant::now().checked_add(within);
-        let mut gate = lock(&self.gate);
-        if is_here() {
-            return gate.jobs;
+        let mut state = lock(&self.state);
+        if is_io_thread() {
+            return state.jobs;
         }
-        while gate.jobs > 0 && until.is_none_or(|until| Instant::now() < until) {
-            gate = wait_on(&self.idle, gate, until);
+        while state.jobs > 0 && until.is_none_or(|until| Instant::now() < until) {
+            state = wait_on(&self.idle, state, until);
         }
-        if gate.jobs > 0 {
+        if state.jobs > 0 {
             self.ended.notify_one();
         }
-        gate.jobs
+        state.jobs
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut gate = lock(&self.engine.gate);
+        let mut state = lock(&self.engine.state);
         if self.timer {
-            gate.timers -= 1;
+            state.timers -= 1;
             return;
         }
-        gate.jobs -= 1;
-        if gate.jobs == 0 {
+        state.jobs -= 1;
+        if state.jobs == 0 {
             self.engine.idle.notify_all();
-            if gate.closed {
+            if state.closed {
                 self.engine.ended.notify_one();
             }
         }
@@ -198,14 +198,16 @@ impl Drop for AbortOnDrop {
 }
 
 /// Returns the current thread's engine, if it is an I/O thread.
-pub(super) fn here() -> Option<Arc<Engine>> {
-    HERE.try_with(|here| here.borrow().clone())
+pub(super) fn current_engine() -> Option<Arc<Engine>> {
+    CURRENT_ENGINE
+        .try_with(|current_engine| current_engine.borrow().clone())
         .unwrap_or_default()
 }
 
 /// Returns whether the current thread is an I/O thread, which must never block.
-pub(super) fn is_here() -> bool {
-    HERE.try_with(|here| here.borrow().is_some())
+pub(super) fn is_io_thread() -> bool {
+    CURRENT_ENGINE
+        .try_with(|current_engine| current_engine.borrow().is_some())
         .unwrap_or(false)
 }
 

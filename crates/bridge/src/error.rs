@@ -3,7 +3,7 @@
 use std::any::Any;
 
 /// Maximum number of characters retained from a panic message.
-const PANIC_CHARACTERS: usize = 1_000;
+const PANIC_MESSAGE_CHARS_MAX: usize = 1_000;
 
 /// An error returned by a call that produced no value.
 ///
@@ -117,6 +117,6 @@ impl CallError {
             (_, Some(text)) => text.as_str(),
             _ => "non-string panic payload",
         };
-        CallError::Panicked(text.chars().take(PANIC_CHARACTERS).collect())
+        CallError::Panicked(text.chars().take(PANIC_MESSAGE_CHARS_MAX).collect())
     }
 }

@@ -16,7 +16,7 @@ use futures::FutureExt;
 use super::{
     CallError, Cancel, Closed, Context, Job, Portal, call_with,
     cancelled::Timer,
-    engine::{Engine, drive, here, is_here},
+    engine::{Engine, current_engine, drive, is_io_thread},
     shared::{Runner, lock},
 };
 
@@ -24,11 +24,11 @@ use super::{
 const NAME: &str = "sluice-io";
 
 /// The process-wide I/O thread. [`io_thread`] replaces it if it has been closed.
-static PROCESS: Mutex<Option<IoThread>> = Mutex::new(None);
+static GLOBAL_IO_THREAD: Mutex<Option<IoThread>> = Mutex::new(None);
 
 /// Creates a timer that works on any executor.
 pub(super) fn timer(deadline: Instant) -> Timer {
-    let timer = match here() {
+    let timer = match current_engine() {
         Some(engine) => engine.timer(deadline),
         None => io_thread()
             .engine()
@@ -43,15 +43,15 @@ pub(super) fn timer(deadline: Instant) -> Timer {
 /// returned handle fail with [`Closed::NotStarted`], and the next `io_thread` call tries again. The
 /// process does not wait for this thread on exit; see [`IoThread::drain`].
 pub fn io_thread() -> IoThread {
-    let mut process = lock(&PROCESS);
-    if let Some(running) = process.as_ref().filter(|running| running.is_open()) {
+    let mut global = lock(&GLOBAL_IO_THREAD);
+    if let Some(running) = global.as_ref().filter(|running| running.is_open()) {
         return running.clone();
     }
-    let next = IoThread::or_refusing(NAME);
-    let former = process.replace(next.clone());
+    let next = IoThread::start_or_closed(NAME);
+    let previous = global.replace(next.clone());
     // Unlock first: dropping the old handle may wake threads that call this function.
-    drop(process);
-    drop(former);
+    drop(global);
+    drop(previous);
     next
 }
 
@@ -95,18 +95,18 @@ impl IoThread {
     ///
     /// Returns the OS error if the thread or its event queue cannot be created.
     pub fn start(name: &str) -> std::io::Result<IoThread> {
-        Engine::start(name).map(|engine| IoThread::of(name, Ok(engine)))
+        Engine::start(name).map(|engine| IoThread::from_engine(name, Ok(engine)))
     }
 
-    pub(super) fn or_refusing(name: &str) -> IoThread {
+    pub(super) fn start_or_closed(name: &str) -> IoThread {
         let engine = Engine::start(name).map_err(|error| Closed::NotStarted {
             portal: name.to_owned(),
             reason: error.to_string(),
         });
-        IoThread::of(name, engine)
+        IoThread::from_engine(name, engine)
     }
 
-    fn of(name: &str, engine: Result<Arc<Engine>, Closed>) -> IoThread {
+    fn from_engine(name: &str, engine: Result<Arc<Engine>, Closed>) -> IoThread {
         let name = name.to_owned();
         IoThread {
             owner: Arc::new(Owner { name, engine }),
@@ -158,7 +158,7 @@ impl IoThread {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        if is_here() {
+        if is_io_thread() {
             return Err(Closed::own_thread().into());
         }
         call_with(self, cancel, future).result()

@@ -39,23 +39,23 @@ pub(super) fn wait_on<'a, T>(
 /// Runs `body` with a thread-local set to `value`, and restores the previous value afterwards, even
 /// on panic.
 pub(super) fn with_local<T, R>(
-    place: &'static LocalKey<RefCell<Option<T>>>,
+    key: &'static LocalKey<RefCell<Option<T>>>,
     value: Option<T>,
     body: impl FnOnce() -> R,
 ) -> R {
-    struct Before<T: 'static>(&'static LocalKey<RefCell<Option<T>>>, Option<T>);
-    impl<T: 'static> Drop for Before<T> {
+    struct RestoreOnDrop<T: 'static>(&'static LocalKey<RefCell<Option<T>>>, Option<T>);
+    impl<T: 'static> Drop for RestoreOnDrop<T> {
         fn drop(&mut self) {
-            let before = self.1.take();
+            let previous = self.1.take();
             // Drop the value outside the borrow, because its destructor may read the same
             // thread-local.
-            let _during = self.0.try_with(|place| place.replace(before));
+            let _replaced = self.0.try_with(|key| key.replace(previous));
         }
     }
     // On an exiting thread the thread-local may already be destroyed, in which case the value is
     // not set.
-    let before = place.try_with(|place| place.replace(value));
-    let _before = Before(place, before.unwrap_or_default());
+    let previous = key.try_with(|key| key.replace(value));
+    let _restore = RestoreOnDrop(key, previous.unwrap_or_default());
     body()
 }
 
@@ -94,26 +94,26 @@ enum Phase<T> {
 }
 
 /// The state of one call.
-pub(super) struct Shared<T> {
+pub(super) struct CallState<T> {
     phase: Mutex<Phase<T>>,
     pub(super) cancel: Cancel,
     /// The thread that must run for the call to complete.
     thread: Option<ThreadId>,
     /// Whether the runner enforces the deadline, making a separate timer unnecessary.
-    pub(super) timed: bool,
+    pub(super) runner_enforces_deadline: bool,
 }
 
 /// The sending half of a call, which runs the work.
 pub(super) struct Runner<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<CallState<T>>,
     /// The portal's name, for the error if the work never runs.
     portal: String,
     finished: bool,
 }
 
 /// The receiving half of a call. Dropping it before the call completes cancels the call.
-pub(super) struct Claim<T> {
-    pub(super) shared: Arc<Shared<T>>,
+pub(super) struct CallReceiver<T> {
+    pub(super) shared: Arc<CallState<T>>,
     pub(super) cancel_on_drop: bool,
 }
 
@@ -122,36 +122,36 @@ pub(super) fn pair<T>(
     cancel: Cancel,
     portal: &str,
     thread: Option<ThreadId>,
-    timed: bool,
-) -> (Runner<T>, Claim<T>) {
-    let shared = Arc::new(Shared {
+    runner_enforces_deadline: bool,
+) -> (Runner<T>, CallReceiver<T>) {
+    let shared = Arc::new(CallState {
         phase: Mutex::new(Phase::Open(None)),
         cancel,
         thread,
-        timed,
+        runner_enforces_deadline,
     });
     let runner = Runner {
         shared: Arc::clone(&shared),
         portal: portal.to_owned(),
         finished: false,
     };
-    let claim = Claim {
+    let receiver = CallReceiver {
         shared,
         cancel_on_drop: true,
     };
-    (runner, claim)
+    (runner, receiver)
 }
 
-impl<T> Shared<T> {
+impl<T> CallState<T> {
     /// Takes the outcome if it is ready. Otherwise registers `waker` to be woken on completion.
     pub(super) fn take(&self, waker: &Waker) -> Option<Result<T, CallError>> {
         let mut phase = lock(&self.phase);
-        let former = std::mem::replace(&mut *phase, Phase::Taken);
-        if matches!(former, Phase::Open(_)) {
+        let previous = std::mem::replace(&mut *phase, Phase::Taken);
+        if matches!(previous, Phase::Open(_)) {
             *phase = Phase::Open(Some(waker.clone()));
         }
         drop(phase);
-        match former {
+        match previous {
             Phase::Done(outcome) => Some(outcome),
             Phase::Open(_) => None,
             Phase::Taken => Some(Err(CallError::Cancelled)),
@@ -184,7 +184,7 @@ impl<T> Shared<T> {
 
     /// Records why the portal rejected the work, replacing the error set when the runner was
     /// dropped.
-    pub(super) fn refuse(&self, closed: Closed) {
+    pub(super) fn reject(&self, closed: Closed) {
         *lock(&self.phase) = Phase::Done(Err(closed.into()));
     }
 
@@ -205,8 +205,8 @@ impl<T> Shared<T> {
         }
     }
 
-    fn waits_for_itself(&self) -> bool {
-        self.thread == Some(thread::current().id()) || engine::is_here()
+    fn would_deadlock(&self) -> bool {
+        self.thread == Some(thread::current().id()) || engine::is_io_thread()
     }
 }
 
@@ -250,7 +250,7 @@ impl<T> Drop for Runner<T> {
     }
 }
 
-impl<T> Claim<T> {
+impl<T> CallReceiver<T> {
     /// Blocks until the call completes, running jobs from `inbox` in the meantime.
     pub(super) fn wait(
         &self,
@@ -260,11 +260,11 @@ impl<T> Claim<T> {
         let signal = Arc::new(Signal::default());
         let waker = Waker::from(Arc::clone(&signal));
         let shared = &self.shared;
-        let _listening = (
+        let _listeners = (
             shared.cancel.listen(&waker),
             limit.map(|limit| limit.listen(&waker)),
         );
-        let over = || {
+        let check_cancelled = || {
             shared
                 .cancel
                 .check()
@@ -272,9 +272,9 @@ impl<T> Claim<T> {
         };
         loop {
             // Jobs submitted before the call completed must run before its outcome is returned.
-            let serves = !shared.is_open() || over().is_ok();
+            let runs_jobs = !shared.is_open() || check_cancelled().is_ok();
             if let Some(job) = inbox
-                .filter(|_| serves)
+                .filter(|_| runs_jobs)
                 .and_then(|inbox| inbox.next(&waker))
             {
                 job.run();
@@ -282,16 +282,16 @@ impl<T> Claim<T> {
             }
             if let Some(outcome) = shared.take(&waker) {
                 if let Some(inbox) = inbox {
-                    inbox.end_with(&outcome);
+                    inbox.finish(&outcome);
                 }
                 return outcome;
             }
-            if shared.waits_for_itself() {
+            if shared.would_deadlock() {
                 return shared.abandon(Closed::own_thread().into());
             }
             let limit = limit.and_then(Cancel::next_deadline);
             let deadlines = [shared.cancel.next_deadline(), limit];
-            if let Err(error) = over() {
+            if let Err(error) = check_cancelled() {
                 return shared.abandon(error);
             }
             signal.wait(deadlines.into_iter().flatten().min());
@@ -299,7 +299,7 @@ impl<T> Claim<T> {
     }
 }
 
-impl<T> Drop for Claim<T> {
+impl<T> Drop for CallReceiver<T> {
     fn drop(&mut self) {
         if self.cancel_on_drop && self.shared.is_open() {
             // Discard any value that arrived in the meantime.

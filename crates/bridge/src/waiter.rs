@@ -25,20 +25,20 @@ const JOBS_PER_POLL: usize = 32;
 
 /// One thread's queue of callback jobs.
 pub(super) struct Inbox {
-    state: Mutex<State>,
+    state: Mutex<InboxState>,
     thread: ThreadId,
     name: String,
 }
 
 #[derive(Default)]
-struct State {
+struct InboxState {
     jobs: VecDeque<Job>,
     waker: Option<Waker>,
     closed: bool,
 }
 
 impl Inbox {
-    fn here() -> Inbox {
+    fn for_current_thread() -> Inbox {
         let thread = thread::current();
         Inbox {
             state: Mutex::default(),
@@ -51,18 +51,18 @@ impl Inbox {
     pub(super) fn next(&self, waker: &Waker) -> Option<Job> {
         let mut state = lock(&self.state);
         let job = state.jobs.pop_front();
-        let former = match job {
+        let previous = match job {
             Some(_) => None,
             None => state.waker.replace(waker.clone()),
         };
         drop(state);
-        drop(former);
+        drop(previous);
         job
     }
 
     /// Closes the inbox. Remaining jobs run now if the work returned or panicked, and are dropped
     /// otherwise.
-    pub(super) fn end_with<T>(&self, outcome: &Result<T, CallError>) {
+    pub(super) fn finish<T>(&self, outcome: &Result<T, CallError>) {
         let jobs = self.close();
         if matches!(outcome, Ok(_) | Err(CallError::Panicked(_))) {
             jobs.into_iter().for_each(Job::run);
@@ -93,7 +93,7 @@ impl LocalJobs {
     /// Creates an empty job queue for this thread.
     pub fn new() -> LocalJobs {
         LocalJobs {
-            inbox: Arc::new(Inbox::here()),
+            inbox: Arc::new(Inbox::for_current_thread()),
             not_send: PhantomData,
         }
     }
@@ -238,7 +238,8 @@ impl Waiter {
     ///
     /// See [`Call::result`].
     pub fn wait<T>(self, call: Call<T>) -> Result<T, CallError> {
-        call.claim().wait(Some(&self.limit), Some(&self.jobs.inbox))
+        call.receiver()
+            .wait(Some(&self.limit), Some(&self.jobs.inbox))
     }
 }
 
@@ -273,19 +274,19 @@ pub async fn from_async<T>(call: Call<T>, local_jobs: &LocalJobs) -> Result<T, C
     let cancel = call.cancel_handle();
     let mut call = pin!(call.into_future());
     poll_fn(|task| {
-        let mut turns = 0..JOBS_PER_POLL;
-        while cancel.check().is_ok() && turns.next().is_some() {
+        let mut budget = 0..JOBS_PER_POLL;
+        while cancel.check().is_ok() && budget.next().is_some() {
             let Some(job) = inbox.next(task.waker()) else {
                 break;
             };
             job.run();
         }
-        if turns.is_empty() {
+        if budget.is_empty() {
             task.waker().wake_by_ref();
         }
         let polled = call.as_mut().poll(task);
         if let Poll::Ready(outcome) = &polled {
-            inbox.end_with(outcome);
+            inbox.finish(outcome);
         }
         polled
     })

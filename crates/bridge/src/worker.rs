@@ -41,12 +41,12 @@ pub struct WorkerThread {
 
 #[derive(Debug, Default)]
 struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     jobs: VecDeque<Job>,
     running: bool,
     closed: bool,
@@ -116,11 +116,11 @@ impl WorkerThread {
             state = wait_on(&self.queue.changed, state, until);
         }
         let dropped = std::mem::take(&mut state.jobs);
-        let left = dropped.len() + usize::from(state.running);
+        let unfinished = dropped.len() + usize::from(state.running);
         // Unlock first: dropping a job wakes its caller.
         drop(state);
         drop(dropped);
-        left
+        unfinished
     }
 }
 

@@ -16,18 +16,18 @@ use crate::data::{AcquireError, ClaimRef, Plan, RunError, TryAcquireError};
 use crate::engine::Engine;
 use crate::hold::Hold;
 use crate::request::Request;
-use crate::reuse::{Kept, Offer};
+use crate::reuse::{Checkout, ReuseCache};
 
 /// How long a try-once request waits for the controller. A running controller responds within five
 /// seconds.
-const TRY_PATIENCE: Duration = Duration::from_secs(15);
+const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A shorter timeout may expire before the controller can respond at all, so such a request starts
 /// with a try-once attempt.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long that first attempt waits for the controller.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between attempts, jittered by up to 50% in either direction.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The future returned by [`Request::acquire`]. Dropping it cancels the request.
 ///
@@ -84,7 +84,7 @@ impl Request {
     /// ```
     pub fn acquire(self) -> Acquisition {
         Acquisition(match self.max_retries {
-            Some(retries) => again(self, retries).boxed(),
+            Some(retries) => acquire_with_retries(self, retries).boxed(),
             None => wait(self).boxed(),
         })
     }
@@ -125,25 +125,25 @@ impl Request {
         F: AsyncFnOnce(&Slots) -> Result<T, E>,
     {
         let slots = self.acquire().await?;
-        let ended = {
+        let result = {
             let lost = slots.lost();
             let body = body(&slots);
             tokio::select! {
                 biased;
                 loss = lost => Err(RunError::Lost(loss)),
-                ended = body => ended.map_err(RunError::Body),
+                result = body => result.map_err(RunError::Body),
             }
         };
         // A blocking body cannot be cancelled, so check for a loss again after it returns.
-        let ended = match slots.check() {
-            Ok(()) => ended,
+        let result = match slots.check() {
+            Ok(()) => result,
             Err(loss) => Err(RunError::Lost(loss)),
         };
         // A failed release does not change the body's result; the lease expires eventually.
         if let Err(error) = slots.release().await {
             tracing::warn!(target: "sluice::client", %error, "failed to release slots after the body finished");
         }
-        ended
+        result
     }
 }
 
@@ -170,10 +170,10 @@ impl Client {
     pub async fn resume(&self, claim: ClaimRef) -> Result<Slots, AcquireError> {
         let pod = self.pod().cloned();
         let hold = Hold::new(self.engine().clock(), claim.name.as_str().into());
-        let begun = claim::launch(self.engine(), hold, |counted, hold, reply| {
-            claim::resume(counted, hold, claim, pod, reply)
+        let pending = claim::launch(self.engine(), hold, |task_guard, hold, reply| {
+            claim::resume(task_guard, hold, claim, pod, reply)
         })?;
-        begun.held().await
+        pending.held().await
     }
 }
 
@@ -187,10 +187,10 @@ pub(crate) fn full_if_timed_out(error: AcquireError) -> TryAcquireError {
     }
 }
 
-async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
+async fn acquire_with_retries(request: Request, retries: u32) -> Result<Slots, AcquireError> {
     let started = request.client.engine().now();
-    let patience = request.draft.timeout.unwrap_or(Duration::MAX);
-    let mut left = retries;
+    let timeout = request.draft.timeout.unwrap_or(Duration::MAX);
+    let mut retries_left = retries;
     loop {
         let clock = Arc::clone(request.client.engine());
         match request.clone().try_acquire().await {
@@ -198,8 +198,8 @@ async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
             Err(TryAcquireError::Acquire(error)) => return Err(error),
             Err(TryAcquireError::Full { request, detail }) => {
                 let waited = clock.now().at_most_since(started);
-                if left == 0 || waited >= patience {
-                    let tries = retries.saturating_sub(left).saturating_add(1);
+                if retries_left == 0 || waited >= timeout {
+                    let tries = retries.saturating_sub(retries_left).saturating_add(1);
                     let attempts = if tries == 1 { "attempt" } else { "attempts" };
                     let detail = format!("not free after {tries} {attempts}: {detail}");
                     return Err(AcquireError::Timeout {
@@ -208,14 +208,12 @@ async fn again(request: Request, retries: u32) -> Result<Slots, AcquireError> {
                         detail,
                     });
                 }
-                left -= 1;
+                retries_left -= 1;
             }
         }
         let waited = clock.now().at_most_since(started);
-        let pause = RETRY_PAUSE.mul_f64(0.5 + fastrand::f64());
-        clock
-            .pause(pause.min(patience.saturating_sub(waited)))
-            .await;
+        let delay = RETRY_DELAY.mul_f64(0.5 + fastrand::f64());
+        clock.sleep(delay.min(timeout.saturating_sub(waited))).await;
     }
 }
 
@@ -257,64 +255,64 @@ async fn wait_briefly(mut request: Request, timeout: Duration) -> Result<Slots, 
 /// held immediately.
 fn begin(request: Request, attempt: Attempt) -> Result<PendingAcquire, AcquireError> {
     let Some(plan) = request.draft.plan()? else {
-        return Ok(PendingAcquire::held_already(Slots::nothing()));
+        return Ok(PendingAcquire::ready(Slots::empty()));
     };
-    let kept = request.client.kept();
-    kept.engine().check_process()?;
+    let cache = request.client.reuse_cache();
+    cache.engine().check_process()?;
     let cancel = request.cancel.as_ref();
     if cancel.is_some_and(CancellationToken::is_cancelled) {
         return Err(AcquireError::Cancelled {
-            request: plan.shown,
+            request: plan.summary,
         });
     }
     let may_share = plan.may_share;
     let tried_once = plan.timeout == Some(Duration::ZERO);
-    let (patience, retries_within, plan) = match attempt {
+    let (wait_timeout, retries_within, plan) = match attempt {
         Attempt::First(timeout) => (Some(FIRST_ATTEMPT_TIMEOUT), timeout, plan.tried_once()),
-        Attempt::Normal if tried_once => (Some(TRY_PATIENCE), Duration::ZERO, plan),
+        Attempt::Normal if tried_once => (Some(TRY_ONCE_TIMEOUT), Duration::ZERO, plan),
         Attempt::Normal => (plan.timeout, Duration::ZERO, plan),
     };
-    let begun = begin_any(
-        kept,
+    let pending = route(
+        cache,
         AcquireRequest {
-            patience,
+            timeout: wait_timeout,
             tried_once,
             retries_within,
             cancel: request.cancel,
             explanation: request.explanation,
-            ..AcquireRequest::of(plan)
+            ..AcquireRequest::new(plan)
         },
     )?;
-    if let (Some(tracker), Some(hold)) = (&request.tracker, begun.slots.hold()) {
+    if let (Some(tracker), Some(hold)) = (&request.tracker, pending.slots.hold()) {
         tracker.add(hold);
     }
     Ok(match may_share {
-        true => begun.shared(),
-        false => begun,
+        true => pending.shared(),
+        false => pending,
     })
 }
 
 /// Routes an acquisition to an in-process store, a rate allotment, a pooled claim or a dedicated
 /// claim.
-fn begin_any(
-    kept: &Arc<Kept>,
+fn route(
+    cache: &Arc<ReuseCache>,
     mut request: AcquireRequest,
 ) -> Result<PendingAcquire, AcquireError> {
-    let engine = kept.engine();
+    let engine = cache.engine();
     if request.plan.id.is_none()
         && has_template_limits(engine, &request.plan)
         && let Some(direct) = engine.store().direct()
     {
-        return claim::begin_at_once(engine, direct, request);
+        return claim::begin_in_process(engine, direct, request);
     }
     if let Some(takes) = request.plan.takes() {
-        return kept.begin_take(request, takes);
+        return cache.begin_take(request, takes);
     }
     request.plan.name_pool();
-    match kept.ask(&request.plan) {
-        Offer::Claim(kept_claim) => kept.lend(kept_claim, request.plan.shown),
-        Offer::Waits if request.plan.may_wait() => kept.wait(request),
-        Offer::Waits | Offer::Own => claim::begin(engine, request),
+    match cache.check_out(&request.plan) {
+        Checkout::Claim(pooled) => cache.lend(pooled, request.plan.summary),
+        Checkout::Wait if request.plan.may_wait() => cache.wait(request),
+        Checkout::Wait | Checkout::Dedicated => claim::begin(engine, request),
     }
 }
 

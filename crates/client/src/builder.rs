@@ -236,7 +236,7 @@ impl ClientBuilder {
                 Some(config) => config,
                 None => crate::cluster::connect::configuration().await?,
             };
-            crate::cluster::connect::obtained(&config).await?;
+            crate::cluster::connect::wait_for_credentials(&config).await?;
             self.config = Some(config);
         }
         self.build()
@@ -293,7 +293,7 @@ impl ClientBuilder {
         }
         #[cfg(feature = "cluster")]
         if self.client.is_some() && self.store.is_none() {
-            return Thread::lasting();
+            return Thread::shared();
         }
         Thread::start()
     }
@@ -311,8 +311,8 @@ impl std::fmt::Debug for ClientBuilder {
 fn default_holder() -> String {
     let variable = std::env::var("HOSTNAME").ok().filter(|it| !it.is_empty());
     let host = variable.or_else(host_name);
-    let named = host.as_deref().map_or("unknown host", str::trim);
-    let short: String = named.chars().take(200).collect();
+    let trimmed = host.as_deref().map_or("unknown host", str::trim);
+    let short: String = trimmed.chars().take(200).collect();
     format!("{short}, process {}", std::process::id())
 }
 

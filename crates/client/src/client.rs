@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::data::{Draft, Keys, LimitStatus, Pod, Wanted};
 use crate::engine::{DrainReport, Engine};
-use crate::reuse::{Kept, Owed};
+use crate::reuse::{RateDebt, ReuseCache};
 use crate::store::{Pace, Store, why};
 
 /// A handle for acquiring slots and locks.
@@ -28,9 +28,9 @@ use crate::store::{Pace, Store, why};
 /// ```
 #[derive(Clone, Debug)]
 pub struct Client {
-    kept: Arc<Kept>,
+    reuse_cache: Arc<ReuseCache>,
     defaults: Arc<Defaults>,
-    owed: Arc<Mutex<Owed>>,
+    rate_debt: Arc<Mutex<RateDebt>>,
     _last: Arc<LastHandle>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Defaults {
 
 /// Releases idle claims when the last handle to a client is dropped.
 #[derive(Debug)]
-struct LastHandle(Arc<Kept>);
+struct LastHandle(Arc<ReuseCache>);
 
 impl Drop for LastHandle {
     fn drop(&mut self) {
@@ -56,12 +56,12 @@ impl Drop for LastHandle {
 impl Client {
     /// Creates a client from a running engine.
     pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults) -> Self {
-        let kept = Kept::new(engine);
+        let reuse_cache = ReuseCache::new(engine);
         Self {
-            _last: Arc::new(LastHandle(Arc::clone(&kept))),
-            kept,
+            _last: Arc::new(LastHandle(Arc::clone(&reuse_cache))),
+            reuse_cache,
             defaults: Arc::new(defaults),
-            owed: Arc::default(),
+            rate_debt: Arc::default(),
         }
     }
 
@@ -72,7 +72,7 @@ impl Client {
     /// `within`, until all guards have been dropped and their releases acknowledged. The report
     /// lists the claims that were left to expire.
     pub async fn close(self, within: Duration) -> DrainReport {
-        self.kept.drain(within).await
+        self.reuse_cache.drain(within).await
     }
 
     /// Like [`Client::close`], but first releases the slots of all remaining guards, which then
@@ -81,8 +81,8 @@ impl Client {
     /// Use this before exiting a process that will not drop its guards, such as a guard stored in a
     /// static.
     pub async fn end(self, within: Duration) -> DrainReport {
-        self.engine().give_back_all();
-        self.kept.drain(within).await
+        self.engine().release_all();
+        self.reuse_cache.drain(within).await
     }
 
     /// Closes the locks that a forked child inherited from this client.
@@ -102,7 +102,7 @@ impl Client {
     /// ```
     pub fn after_fork(&self) {
         self.engine().claim_names.abandon();
-        self.engine().record.abandon();
+        self.engine().idle_claims.abandon();
     }
 
     /// Returns the status of the given limits: slots in use, holders and the number of waiting
@@ -141,9 +141,9 @@ impl Client {
     async fn statuses(&self, lock: bool, keys: Vec<String>) -> Vec<LimitStatus> {
         let wanted = keys.into_iter().map(|key| Wanted { lock, key });
         let wanted: Vec<Wanted> = wanted.collect();
-        let look =
+        let query =
             |store: Arc<dyn Store>| async move { why::statuses(store.as_ref(), &wanted).await };
-        self.engine().ask(look).await.unwrap_or_default()
+        self.engine().call_store(query).await.unwrap_or_default()
     }
 
     /// Returns the namespace of the client's claims, which is `embedded` for an in-process client.
@@ -155,22 +155,22 @@ impl Client {
     /// `waited`.
     #[doc(hidden)]
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
-        let claim = self.engine().asks_with(&wanted);
-        let look = |store: Arc<dyn Store>| async move {
-            why::look(store.as_ref(), &wanted, waited, claim.as_deref()).await
+        let claim = self.engine().claim_for(&wanted);
+        let query = |store: Arc<dyn Store>| async move {
+            why::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
-        self.engine().ask(look).await.unwrap_or_default().0
+        self.engine().call_store(query).await.unwrap_or_default().0
     }
 
     /// Like [`Client::obstacles`], but shorter: a holder that has a description is identified by
     /// that description alone, without its claim name.
     #[doc(hidden)]
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
-        let claim = self.engine().asks_with(&wanted);
+        let claim = self.engine().claim_for(&wanted);
         let query = |store: Arc<dyn Store>| async move {
             why::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
-        self.engine().ask(query).await.unwrap_or_default()
+        self.engine().call_store(query).await.unwrap_or_default()
     }
 
     /// Returns the pod that the client runs in, if one was configured.
@@ -179,8 +179,8 @@ impl Client {
     }
 
     /// Returns the client's debts and refunds on rate limits.
-    pub(crate) fn owed(&self) -> &Mutex<Owed> {
-        &self.owed
+    pub(crate) fn rate_debt(&self) -> &Mutex<RateDebt> {
+        &self.rate_debt
     }
 
     /// Returns the canonical key of a limit, without the client's own namespace as a prefix.
@@ -200,12 +200,12 @@ impl Client {
 
     /// Returns the engine, which owns the I/O thread.
     pub(crate) fn engine(&self) -> &Arc<Engine> {
-        self.kept.engine()
+        self.reuse_cache.engine()
     }
 
     /// Returns the cache of pooled claims and rate allotments.
-    pub(crate) fn kept(&self) -> &Arc<Kept> {
-        &self.kept
+    pub(crate) fn reuse_cache(&self) -> &Arc<ReuseCache> {
+        &self.reuse_cache
     }
 
     /// Returns the client-wide defaults.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::reuse::Kept;
+use crate::reuse::ReuseCache;
 
 /// A guard that closes the client when dropped, blocking the thread until the client has drained or
 /// the timeout expires.
@@ -22,7 +22,7 @@ use crate::reuse::Kept;
 #[derive(Debug)]
 #[must_use = "the client is closed as soon as this guard is dropped"]
 pub struct DrainGuard {
-    kept: Arc<Kept>,
+    cache: Arc<ReuseCache>,
     within: Duration,
 }
 
@@ -41,19 +41,19 @@ impl Client {
     /// ```
     pub fn drain_guard(&self, within: impl Into<Option<Duration>>) -> DrainGuard {
         let within = within.into().unwrap_or(self.defaults().drain);
-        DrainGuard::new(Arc::clone(self.kept()), within)
+        DrainGuard::new(Arc::clone(self.reuse_cache()), within)
     }
 }
 
 impl DrainGuard {
-    pub(crate) fn new(kept: Arc<Kept>, within: Duration) -> Self {
-        Self { kept, within }
+    pub(crate) fn new(cache: Arc<ReuseCache>, within: Duration) -> Self {
+        Self { cache, within }
     }
 }
 
 impl Drop for DrainGuard {
     fn drop(&mut self) {
-        let report = self.kept.drain_blocking(self.within);
+        let report = self.cache.drain_blocking(self.within);
         if !report.is_clean() {
             tracing::warn!(
                 target: "sluice::client", held = ?report.held, unreleased = ?report.unreleased,

@@ -94,7 +94,7 @@ pub use cluster::{Cluster, ServerClock};
 pub use data::{
     AcquireError, ConnectError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
 };
-pub use data::{Belief, ClaimRef, Explanation, Keys, Loss, Obstacles, Pod, PodUnknown, Token};
+pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
 pub use data::{Clock, SeededBug, Stamp, SystemClock, backoff, random};
 #[cfg(feature = "cluster")]
@@ -114,6 +114,10 @@ pub use store::{Store, at_once as in_process};
 pub use tokio_util::sync::CancellationToken;
 pub use wait::{Outcome, Wait};
 pub use worker::{Worker, WorkerUnknown};
+
+// A re-export and not a type alias, which would break `use Belief::*`.
+#[doc(hidden)]
+pub use data::LeaseState as Belief;
 
 /// The previous name of [`in_process`].
 #[doc(hidden)]

@@ -9,10 +9,10 @@ use tracing::warn;
 use crate::acquire::full_if_timed_out;
 use crate::client::Client;
 use crate::data::{AcquireError, Draft, Explanation, Keys, TryAcquireError, locked};
-use crate::hold::Tracker;
+use crate::hold::ScopeTracker;
 use crate::request::Request;
 use crate::reuse::Spend;
-use crate::taking::{READ_WITHIN, take};
+use crate::taking::{READ_TIMEOUT, take};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
 
@@ -84,7 +84,7 @@ impl Client {
                 warn!(target: "sluice::client", "spent: clamped {slots} slots of limit {key} to the maximum of {clamped}");
             }
             let (limit, now) = (self.key(&key, None), self.engine().now());
-            let spend = locked(self.owed()).spend(&limit, clamped, now);
+            let spend = locked(self.rate_debt()).spend(&limit, clamped, now);
             match spend {
                 Spend::Recorded => {}
                 Spend::NewLimit => self.warn_unless_rate_limit(limit),
@@ -103,7 +103,7 @@ impl Client {
         }
         let engine = Arc::clone(self.engine());
         self.engine().spawn(async move {
-            let status = engine.read_limit(&limit, READ_WITHIN).await;
+            let status = engine.read_limit(&limit, READ_TIMEOUT).await;
             let cause = match status.found {
                 None if status.missing => "does not exist",
                 Some(found) if found.decay.is_none() => "has no decay",
@@ -131,7 +131,7 @@ impl RateLimit {
         Self(self.0.worker(worker))
     }
 
-    pub(crate) fn tracked(mut self, tracker: Arc<Tracker>) -> Self {
+    pub(crate) fn tracked(mut self, tracker: Arc<ScopeTracker>) -> Self {
         self.0.tracker = Some(tracker);
         self
     }

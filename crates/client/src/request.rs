@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
 use crate::data::{Draft, Explanation, Keys, Pod};
-use crate::hold::Tracker;
+use crate::hold::ScopeTracker;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::status::LockMode;
@@ -62,7 +62,7 @@ pub struct Request {
     pub(crate) cancel: Option<CancellationToken>,
     pub(crate) explanation: Option<Explanation>,
     pub(crate) max_retries: Option<u32>,
-    pub(crate) tracker: Option<Arc<Tracker>>,
+    pub(crate) tracker: Option<Arc<ScopeTracker>>,
 }
 
 impl Client {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::client::Client;
 use crate::data::Keys;
-use crate::hold::Tracker;
+use crate::hold::ScopeTracker;
 use crate::rate::RateLimit;
 use crate::request::Request;
 
@@ -31,7 +31,7 @@ use crate::request::Request;
 #[derive(Clone, Debug)]
 pub struct Scope {
     client: Client,
-    tracker: Arc<Tracker>,
+    tracker: Arc<ScopeTracker>,
 }
 
 impl Scope {
@@ -88,15 +88,15 @@ impl Client {
     /// # }
     /// ```
     pub async fn scope<T>(&self, body: impl AsyncFnOnce(Scope) -> T) -> T {
-        let tracker = Arc::new(Tracker::default());
+        let tracker = Arc::new(ScopeTracker::default());
         let scope = Scope {
             client: self.clone(),
             tracker: Arc::clone(&tracker),
         };
-        let guard = Leftovers(Arc::clone(&tracker));
+        let guard = ScopeCleanup(Arc::clone(&tracker));
         let result = body(scope).await;
-        for hold in tracker.give_up() {
-            if let Err(error) = hold.ended().await {
+        for hold in tracker.release_all() {
+            if let Err(error) = hold.finished().await {
                 tracing::warn!(target: "sluice::client", %error, "failed to release slots when leaving a scope");
             }
         }
@@ -107,10 +107,10 @@ impl Client {
 
 /// Releases the scope's acquisitions when its future is dropped, even if a [`Scope`] handle still
 /// exists.
-struct Leftovers(Arc<Tracker>);
+struct ScopeCleanup(Arc<ScopeTracker>);
 
-impl Drop for Leftovers {
+impl Drop for ScopeCleanup {
     fn drop(&mut self) {
-        self.0.give_up();
+        self.0.release_all();
     }
 }

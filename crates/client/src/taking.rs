@@ -19,21 +19,21 @@ use crate::reuse::KnownLimit;
 use crate::store::Take;
 
 /// The timeout for reading a limit.
-pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lower bound for the remaining timeout, because a timeout of zero means trying once.
-const LEFT_MIN: Duration = Duration::from_millis(1);
+const REMAINING_MIN: Duration = Duration::from_millis(1);
 /// How long after its grant a take may reach its caller. It doubles with each repetition, so that an event loop that
 /// is always slow still makes progress.
 const FRESH_FOR: Duration = Duration::from_millis(200);
 
 /// One call's charge. Dropping it before the grant restores the client's balance.
-struct Taking {
+struct RateCharge {
     /// The request, with the slots that the caller named.
     request: Request,
     /// The slots to take in total, in the order of the request's limits.
     takes: Vec<Take>,
     is_settled: bool,
-    begun: Stamp,
+    started: Stamp,
 }
 
 /// Takes the slots of a request from its rate limits.
@@ -44,22 +44,22 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
     }
     request.client.engine().check_process()?;
     request.draft.slots = merged(std::mem::take(&mut request.draft.slots));
-    let mut taking = Taking::begin(request).await;
+    let mut charge = RateCharge::begin(request).await;
     let mut tolerance = FRESH_FOR;
     loop {
-        let (granted_at, is_large) = taking.acquire().await?;
-        let mut is_stale = taking.is_stale(granted_at, tolerance, is_large).await;
-        if taking.revoke_expired_discounts() {
+        let (granted_at, is_large) = charge.acquire().await?;
+        let mut is_stale = charge.is_stale(granted_at, tolerance, is_large).await;
+        if charge.revoke_expired_discounts() {
             continue;
         }
         if !is_stale && is_large {
             // The slots are consumed even if the caller gives up during the delay.
-            taking.settle();
-            let due = taking.let_through().await?;
-            is_stale = taking.is_stale(due, tolerance, true).await;
+            charge.settle();
+            let due = charge.charge_remainder().await?;
+            is_stale = charge.is_stale(due, tolerance, true).await;
         }
         if !is_stale {
-            taking.settle();
+            charge.settle();
             return Ok(());
         }
         tolerance = tolerance.saturating_mul(2);
@@ -69,7 +69,7 @@ pub(crate) async fn take(mut request: Request) -> Result<(), AcquireError> {
 /// Reads a limit into the client's account of it.
 async fn read_limit(client: &Client, limit: &str, within: Duration) {
     let engine = client.engine();
-    let status = engine.read_limit(limit, within.min(READ_WITHIN)).await;
+    let status = engine.read_limit(limit, within.min(READ_TIMEOUT)).await;
     let known = status.found.as_ref().and_then(|found| {
         let slots = u32::try_from(found.slots?).ok()?;
         let never_refills = Decay {
@@ -85,9 +85,9 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
             decay,
         })
     });
-    let mut owed = locked(client.owed());
-    let is_unsettled = !owed.read(limit, known, engine.now()) && owed.has_balance(limit);
-    drop(owed);
+    let mut debt = locked(client.rate_debt());
+    let is_unsettled = !debt.read(limit, known, engine.now()) && debt.has_balance(limit);
+    drop(debt);
     if is_unsettled && !status.missing {
         tracing::warn!(
             target: "sluice::client",
@@ -97,7 +97,7 @@ async fn read_limit(client: &Client, limit: &str, within: Duration) {
     }
 }
 
-impl Taking {
+impl RateCharge {
     async fn begin(request: Request) -> Self {
         let (client, draft) = (&request.client, &request.draft);
         let takes = draft.slots.iter().map(|(name, slots)| Take {
@@ -105,22 +105,22 @@ impl Taking {
             named: *slots,
             slots: *slots,
         });
-        let mut taking = Self {
+        let mut charge = Self {
             takes: takes.collect(),
             is_settled: false,
-            begun: client.engine().now(),
+            started: client.engine().now(),
             request,
         };
-        if taking.needs_read() {
-            Box::pin(taking.read_limits()).await;
+        if charge.needs_read() {
+            Box::pin(charge.read_limits()).await;
         }
-        let (client, now) = (&taking.request.client, taking.now());
-        let mut owed = locked(client.owed());
-        for take in &mut taking.takes {
-            take.slots = owed.take(&take.limit, take.named, now);
+        let (client, now) = (&charge.request.client, charge.now());
+        let mut debt = locked(client.rate_debt());
+        for take in &mut charge.takes {
+            take.slots = debt.take(&take.limit, take.named, now);
         }
-        drop(owed);
-        taking
+        drop(debt);
+        charge
     }
 
     fn client(&self) -> &Client {
@@ -133,17 +133,17 @@ impl Taking {
 
     /// Returns whether there is a balance to settle on a limit that has not been read recently.
     fn needs_read(&self) -> bool {
-        let owed = locked(self.client().owed());
+        let debt = locked(self.client().rate_debt());
         let mut limits = self.takes.iter().map(|take| &take.limit);
-        limits.any(|limit| owed.has_balance(limit) && owed.is_unread(limit, self.begun))
+        limits.any(|limit| debt.has_balance(limit) && debt.is_unread(limit, self.started))
     }
 
     /// Reads the limits that have not been read recently.
     async fn read_limits(&self) {
         let timeout = self.request.draft.timeout.filter(|it| *it >= FRESH_FOR);
-        let (within, now) = (timeout.unwrap_or(READ_WITHIN), self.now());
+        let (within, now) = (timeout.unwrap_or(READ_TIMEOUT), self.now());
         let limits = self.takes.iter().map(|take| &take.limit);
-        let unread = limits.filter(|limit| locked(self.client().owed()).is_unread(limit, now));
+        let unread = limits.filter(|limit| locked(self.client().rate_debt()).is_unread(limit, now));
         join_all(unread.map(|limit| read_limit(self.client(), limit, within))).await;
     }
 
@@ -164,13 +164,13 @@ impl Taking {
         // A request that can meet its timeout waits in the queue instead, where later ones cannot
         // overtake it.
         if let Some(wait) = wait.filter(|wait| self.exceeds_timeout(*wait)) {
-            self.pause(wait).await?;
+            self.sleep(wait).await?;
         }
         let timeout = request.draft.timeout.as_mut().filter(|it| !it.is_zero());
         if let Some(timeout) = timeout {
             // Whole milliseconds, so that the first attempt has exactly the caller's timeout.
             let waited = Duration::from_millis(self.waited().as_millis().try_into().unwrap_or(0));
-            *timeout = timeout.saturating_sub(waited).max(LEFT_MIN);
+            *timeout = timeout.saturating_sub(waited).max(REMAINING_MIN);
         }
         // The guard holds nothing, so dropping it does not return the slots.
         let slots = request.acquire().await?;
@@ -180,11 +180,11 @@ impl Taking {
 
     /// Charges the rest of a large request, and waits until the one-minute window has capacity for
     /// it. Returns the end of that wait.
-    async fn let_through(&self) -> Result<Option<Stamp>, AcquireError> {
+    async fn charge_remainder(&self) -> Result<Option<Stamp>, AcquireError> {
         let direct = self.client().engine().store().direct();
         let wait = direct.map_or(Duration::ZERO, |direct| direct.let_through(&self.takes));
         let now = self.now();
-        self.pause(wait).await?;
+        self.sleep(wait).await?;
         Ok(Some(Stamp {
             monotonic: now.monotonic + wait,
             wall: now.wall + wait,
@@ -202,8 +202,8 @@ impl Taking {
         }
         // A delay in which no slot refills cannot add one to any window.
         Box::pin(self.read_limits()).await;
-        let owed = locked(self.client().owed());
-        let mut slot_times = self.takes.iter().map(|take| owed.slot_time(&take.limit));
+        let debt = locked(self.client().rate_debt());
+        let mut slot_times = self.takes.iter().map(|take| debt.slot_time(&take.limit));
         slot_times.any(|time| time.is_none_or(|time| age() > time))
     }
 
@@ -213,7 +213,7 @@ impl Taking {
         let discounted = self.takes.iter_mut().filter(|it| it.slots < it.named);
         for take in discounted.filter(|_| !self.is_settled) {
             let (discount, now) = (take.named - take.slots, client.engine().now());
-            if locked(client.owed()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
+            if locked(client.rate_debt()).revoke_expired(&take.limit, discount, FRESH_FOR, now) {
                 take.slots = take.named;
                 is_revoked = true;
             }
@@ -227,14 +227,14 @@ impl Taking {
             return;
         }
         let now = self.now();
-        let mut owed = locked(self.client().owed());
+        let mut debt = locked(self.client().rate_debt());
         for take in &self.takes {
-            owed.granted(&take.limit, take.named, take.slots, now);
+            debt.granted(&take.limit, take.named, take.slots, now);
         }
     }
 
     fn waited(&self) -> Duration {
-        self.now().at_most_since(self.begun)
+        self.now().at_most_since(self.started)
     }
 
     fn exceeds_timeout(&self, wait: Duration) -> bool {
@@ -243,7 +243,7 @@ impl Taking {
     }
 
     /// Waits for this long, or fails when the request's timeout expires.
-    async fn pause(&self, wait: Duration) -> Result<(), AcquireError> {
+    async fn sleep(&self, wait: Duration) -> Result<(), AcquireError> {
         if wait.is_zero() {
             return Ok(());
         }
@@ -264,12 +264,12 @@ impl Taking {
         };
         tokio::select! {
             biased;
-            () = cancelled => Err(AcquireError::Cancelled { request: self.shown() }),
+            () = cancelled => Err(AcquireError::Cancelled { request: self.describe() }),
             () = closed => Err(AcquireError::Closed),
-            () = engine.pause(time) => match times_out {
+            () = engine.sleep(time) => match times_out {
                 false => Ok(()),
                 true => Err(AcquireError::Timeout {
-                    request: self.shown(),
+                    request: self.describe(),
                     waited: self.waited(),
                     detail: "the request exceeds the limit's burst, so it must wait until the one-minute window \
                              has capacity for all of its slots".to_owned(),
@@ -279,22 +279,22 @@ impl Taking {
     }
 
     /// Formats the slots to take, as in `llm-calls=1, llm-tokens=1843`.
-    fn shown(&self) -> String {
+    fn describe(&self) -> String {
         let takes = self.takes.iter();
         let takes = takes.map(|take| format!("{}={}", take.limit, take.slots));
         takes.collect::<Vec<_>>().join(", ")
     }
 }
 
-impl Drop for Taking {
+impl Drop for RateCharge {
     fn drop(&mut self) {
         if self.is_settled {
             return;
         }
         let now = self.now();
-        let mut owed = locked(self.client().owed());
+        let mut debt = locked(self.client().rate_debt());
         for take in self.takes.iter().filter(|take| take.named != take.slots) {
-            owed.undo(&take.limit, take.named, take.slots, now);
+            debt.undo(&take.limit, take.named, take.slots, now);
         }
     }
 }

@@ -6,7 +6,7 @@
 //! error. `tests/sdk_shared/blocking.rs` tests this inside and outside of runtimes.
 
 use crate::data::{Loss, WouldDeadlock};
-use crate::engine::{DrainReport, does_io};
+use crate::engine::{DrainReport, is_io_thread};
 
 /// An extension trait for blocking on the SDK's futures from synchronous code.
 ///
@@ -46,7 +46,7 @@ pub trait Wait: Future + Sized {
     where
         Self::Output: Outcome,
     {
-        if does_io() {
+        if is_io_thread() {
             return Self::Output::refused(WouldDeadlock);
         }
         pollster::block_on(self).waited()
@@ -122,20 +122,21 @@ mod tests {
     use super::*;
     use crate::{AcquireError, Client, ReleaseError, RunError};
 
-    const SOON: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     #[test]
     fn a_thread_that_does_the_io_may_not_wait() {
         let client = Client::embedded([("gpu", 1)]).unwrap();
         let held = client.concurrency("gpu").acquire().wait().unwrap();
-        let there = client.clone();
-        let (tell, told) = std::sync::mpsc::channel();
+        let io_client = client.clone();
+        let (sender, receiver) = std::sync::mpsc::channel();
         client.engine().spawn(async move {
-            let acquired = there.concurrency("gpu").acquire().wait().unwrap_err();
-            tell.send((acquired, held.release().wait().unwrap_err()))
+            let acquired = io_client.concurrency("gpu").acquire().wait().unwrap_err();
+            sender
+                .send((acquired, held.release().wait().unwrap_err()))
                 .unwrap();
         });
-        let (acquired, released) = told.recv_timeout(SOON).unwrap();
+        let (acquired, released) = receiver.recv_timeout(TIMEOUT).unwrap();
         assert!(
             matches!(&acquired, AcquireError::WouldDeadlock(why) if why.to_string().contains("wait for itself")),
             "{acquired}"
@@ -145,14 +146,14 @@ mod tests {
             "{released}"
         );
         // The slots were still released.
-        let next = client.concurrency("gpu").timeout(SOON).acquire().wait();
+        let next = client.concurrency("gpu").timeout(TIMEOUT).acquire().wait();
         next.unwrap().release().wait().unwrap();
     }
 
     #[test]
     fn an_inner_wait_takes_no_wake_from_the_outer_one() {
         let client = Client::embedded([("gpu", 1)]).unwrap();
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             let request = client.concurrency("gpu").max_hold(Duration::from_secs(1));
             let ended = request.run(async |slots| -> Result<(), WouldDeadlock> {
@@ -160,9 +161,9 @@ mod tests {
                 slots.lost().wait()?;
                 std::future::pending().await
             });
-            tell.send(ended.wait()).unwrap();
+            sender.send(ended.wait()).unwrap();
         });
-        let ended = told.recv_timeout(SOON).unwrap();
+        let ended = receiver.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(ended, Err(RunError::Lost(_))), "{ended:?}");
     }
 }

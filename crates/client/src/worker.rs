@@ -131,17 +131,17 @@ fn worker_name(
     variable: impl Fn(&str) -> Option<String>,
     labels: &Path,
 ) -> Result<String, WorkerUnknown> {
-    let given = |text: &str| !text.is_empty();
-    if let Some(name) = argument.filter(|name| given(name)) {
-        return checked("the argument", name);
+    let is_set = |text: &str| !text.is_empty();
+    if let Some(name) = argument.filter(|name| is_set(name)) {
+        return validate("the argument", name);
     }
     for name in VARIABLES {
-        if let Some(value) = variable(name).filter(|value| given(value)) {
-            return checked(name, &value);
+        if let Some(value) = variable(name).filter(|value| is_set(value)) {
+            return validate(name, &value);
         }
     }
-    match label(labels).filter(|value| given(value)) {
-        Some(value) => checked(&labels.display().to_string(), &value),
+    match label(labels).filter(|value| is_set(value)) {
+        Some(value) => validate(&labels.display().to_string(), &value),
         None => Err(WorkerUnknown(format!(
             "cannot determine the worker name: pass a name, set SLUICE_WORKER or WORKER_ID, or mount the pod's labels at {} \
              and set the label {}",
@@ -152,7 +152,7 @@ fn worker_name(
 }
 
 /// Validates a worker name, which must be a key segment.
-fn checked(origin: &str, name: &str) -> Result<String, WorkerUnknown> {
+fn validate(origin: &str, name: &str) -> Result<String, WorkerUnknown> {
     let family = Key::parse("w").and_then(|family| family.child(name));
     match family {
         Ok(_) => Ok(name.to_owned()),

@@ -24,27 +24,27 @@ pub struct Finding {
 /// Returns all invariant violations in `ledger`.
 pub fn audit(ledger: &Ledger) -> Vec<Finding> {
     let limits = ledger.context.limits.iter();
-    let mut found: Vec<Violation> = limits.flat_map(|(_, limit)| limit.audit()).collect();
+    let mut violations: Vec<Violation> = limits.flat_map(|(_, limit)| limit.audit()).collect();
     for (uid, request) in &ledger.requests {
         // An enqueued request has not been reconciled yet, so its state may be stale.
-        if !ledger.work.has_request(uid) {
-            found.extend(request.audit(&ledger.context));
+        if !ledger.work_queue.has_request(uid) {
+            violations.extend(request.audit(&ledger.context));
         }
-        if !ledger.context.queues.contains(request.place()) {
-            found.push((
+        if !ledger.context.queues.contains(request.queue_state()) {
+            violations.push((
                 0,
                 format!("{uid} is marked as queued but is missing from its queue"),
             ));
         }
     }
-    indexes(ledger, &mut found);
+    audit_indexes(ledger, &mut violations);
     let finding = |(invariant, what)| Finding { invariant, what };
-    found.into_iter().map(finding).collect()
+    violations.into_iter().map(finding).collect()
 }
 
 /// Checks that each request indexes exactly its own leases, and that every lease belongs to a
 /// request.
-fn indexes(ledger: &Ledger, found: &mut Vec<Violation>) {
+fn audit_indexes(ledger: &Ledger, violations: &mut Vec<Violation>) {
     let mut holders: BTreeMap<&Uid, BTreeSet<&LimitKey>> = BTreeMap::new();
     for (key, limit) in ledger.context.limits.iter() {
         for uid in limit.holders() {
@@ -55,13 +55,13 @@ fn indexes(ledger: &Ledger, found: &mut Vec<Violation>) {
         let held = holders.remove(uid).unwrap_or_default();
         if !held.iter().copied().eq(request.held()) {
             let indexed = request.held();
-            found.push((
+            violations.push((
                 0,
                 format!("{uid} holds {held:?}, but its index lists {indexed:?}"),
             ));
         }
     }
     for (uid, held) in holders {
-        found.push((0, format!("unknown request {uid} holds {held:?}")));
+        violations.push((0, format!("unknown request {uid} holds {held:?}")));
     }
 }

@@ -115,19 +115,20 @@ pub mod testing;
 pub use data::{
     About, Admits, Amount, Ask, Attempt, Batch, ChildOutcome, ChildWrite, ClaimAction,
     ClaimDeletion, ClaimOptions, ClaimPhase, ClaimView, Command, Condition, Containers, Decay,
-    Effect, End, Epoch, Event, Extra, FamilyRef, FamilySpec, Found, Gates, Granted, GrantedLease,
-    Guard, HolderKind, JobView, LOCK_UNITS, Lease, Level, LimitKey, LimitKind, LimitObject,
-    LimitPlace, LimitSpec, LimitState, LimitWords, MemoryBounds, Mention, Micros, Mode, Name, Now,
-    OpenGate, Operator, Options, Order, Outside, Owner, Parsed, PatchKind, PatchOutcome, PodPhase,
-    Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement,
-    Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Terms,
-    Tick, Token, Uid, Units, Version, Wants, WriteOutcome, bounds, is_misspelt, later_format,
+    Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
+    GrantedLease, Guard, HolderKind, JobView, LOCK_UNITS, Lease, LeaseTerms, Level,
+    LimitConditions, LimitKey, LimitKind, LimitObject, LimitPlace, LimitSpec, LimitState,
+    MemoryBounds, Mention, Micros, Mode, Name, Now, OpenGate, Operator, Options, Order, Owner,
+    Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy,
+    RequestAction, RequestPatch, RequestText, RequestView, Requirement, Reuse, ReusePurpose,
+    RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick, Token, Uid, Units,
+    Version, WriteOutcome, bounds, is_misspelt, later_format,
 };
 pub use messages::{
-    Cause, NO_PODS, Reason, RequestPhase, Told, ahead_in, is_met_by_controllers, is_missing,
-    lacks_room, unread,
+    Cause, NO_PODS, Reason, RequestPhase, RequestStatus, ahead_in, is_met_by_controllers,
+    is_missing, lacks_room, unread,
 };
-pub use questions::{LimitSummary, RequestState, Trouble, Wait, Waiter};
+pub use questions::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
 
 /// The previous name of [`OpenGate`].
 #[deprecated(note = "renamed to `OpenGate`")]
@@ -135,21 +136,47 @@ pub type Reveal = OpenGate;
 
 /// The previous name of [`BlockedRequests`].
 #[deprecated(note = "renamed to `BlockedRequests`")]
-pub type Stuck = Trouble;
+pub type Stuck = BlockedRequests;
+
+/// The previous name of [`BlockedRequests`].
+#[deprecated(note = "renamed to `BlockedRequests`")]
+pub type Trouble = BlockedRequests;
+
+/// The previous name of [`RequestStatus`].
+#[deprecated(note = "renamed to `RequestStatus`")]
+pub type Told = RequestStatus;
+
+/// The previous name of [`LimitConditions`].
+#[deprecated(note = "renamed to `LimitConditions`")]
+pub type LimitWords = LimitConditions;
+
+/// The previous name of [`ParsedRequest`].
+#[deprecated(note = "renamed to `ParsedRequest`")]
+pub type Wants = ParsedRequest;
+
+/// The previous name of [`ExternalUsage`].
+#[deprecated(note = "renamed to `ExternalUsage`")]
+pub type Outside = ExternalUsage;
+
+/// The previous name of [`LeaseTerms`].
+#[deprecated(note = "renamed to `LeaseTerms`")]
+pub type Terms = LeaseTerms;
 
 use limit::Limits;
-use loop_guard::{Looked, Looks};
-use memory::Tenants;
-use notices::Notices;
-use queue::{Context, KeptClaims, Newest, Outcome, Pass, Queues, Vacant};
+use loop_guard::{LoopGuard, ReconcileKey};
+use memory::MemoryQuota;
+use notices::EventRecorder;
+use queue::{
+    Context, OnlyLatestIndex, Pass, PassOutcome, PooledClaims, Queues, ReplacementCredits,
+};
 use recount::Recounts;
 pub use request::Uncounted;
 use request::{Actions, Request};
-use request_news::Reads;
-use term::Term;
+use request_news::RequestReads;
+use term::Leadership;
 use timers::Timer;
-use work::Work;
-use write_pacing::Turns;
+use work::WorkQueue;
+use write_pacing::WritePacer;
 
 /// The state machine that decides which requests get slots. See the [crate documentation](crate)
 /// for how to drive it.
@@ -157,28 +184,28 @@ use write_pacing::Turns;
 pub struct Ledger {
     options: Options,
     /// Whether this process is the leader, and in which epoch.
-    term: Term,
+    leadership: Leadership,
     /// The limits, queues and time on which requests base their decisions.
     context: Context,
     /// All tracked requests, including holders known only through a lease. Boxed, because a
     /// `BTreeMap` moves its values.
     requests: BTreeMap<Uid, Box<Request>>,
     /// Limits and requests to reconcile, and effects for the caller.
-    work: Work,
-    looks: Looks,
+    work_queue: WorkQueue,
+    loop_guard: LoopGuard,
     /// Live reads of requests.
-    reads: Reads,
+    reads: RequestReads,
     recounts: Recounts,
     /// The memory used by the requests of each namespace.
-    tenants: Tenants,
-    notices: Notices,
-    turns: Turns,
+    memory_quota: MemoryQuota,
+    event_recorder: EventRecorder,
+    write_pacer: WritePacer,
     /// Admission policies that are not in force, if known.
     guards_missing: Option<Arc<str>>,
     /// Features missing from the installed CRDs, if known.
     crds_lacking: Option<Arc<str>>,
     /// When each recently checked node was read.
-    nodes_asked: BTreeMap<Name, Tick>,
+    nodes_checked: BTreeMap<Name, Tick>,
     /// The number of status writes so far.
     writes: u64,
     stats: Stats,
@@ -190,30 +217,30 @@ impl Ledger {
     /// Creates an empty ledger, which makes no decisions until it receives [`Command::Lead`].
     pub fn new(options: Options) -> Self {
         Self {
-            term: Term::default(),
+            leadership: Leadership::default(),
             context: Context {
                 now: Now::default(),
                 latest: Micros::default(),
                 limits: Limits::default(),
                 queues: Queues::default(),
-                kept: KeptClaims::default(),
-                vacant: Vacant::default(),
-                newest: Newest::default(),
+                pooled: PooledClaims::default(),
+                replacement_credits: ReplacementCredits::default(),
+                only_latest: OnlyLatestIndex::default(),
                 namespaces: BTreeMap::new(),
                 claims: options.claims,
             },
             options,
             requests: BTreeMap::new(),
-            work: Work::default(),
-            looks: Looks::default(),
-            reads: Reads::default(),
+            work_queue: WorkQueue::default(),
+            loop_guard: LoopGuard::default(),
+            reads: RequestReads::default(),
             recounts: Recounts::default(),
-            tenants: Tenants::default(),
-            notices: Notices::default(),
-            turns: Turns::default(),
+            memory_quota: MemoryQuota::default(),
+            event_recorder: EventRecorder::default(),
+            write_pacer: WritePacer::default(),
             guards_missing: None,
             crds_lacking: None,
-            nodes_asked: BTreeMap::new(),
+            nodes_checked: BTreeMap::new(),
             writes: 0,
             stats: Stats::default(),
             actions: Actions::new(),
@@ -225,46 +252,46 @@ impl Ledger {
     pub fn handle(&mut self, now: Now, command: Command) {
         self.advance(now);
         match command {
-            Command::LimitSeen(object) => self.limit_shown(*object),
-            Command::LimitDeleted(object) => self.limit_deleted(&object),
+            Command::LimitSeen(object) => self.on_limit_event(*object),
+            Command::LimitDeleted(object) => self.on_limit_deleted(&object),
             Command::LimitsListed {
                 kind,
                 scope,
                 objects,
-            } => self.limits_listed(kind, scope.as_ref(), objects),
-            Command::LimitRead { limit, found } => self.limit_read(&limit, found),
+            } => self.on_limits_listed(kind, scope.as_ref(), objects),
+            Command::LimitRead { limit, found } => self.on_limit_read(&limit, found),
             Command::StatusWritten {
                 limit,
                 batch,
                 outcome,
-            } => self.status_written(&limit, &batch, outcome),
-            Command::ChildWritten { limit, outcome } => self.worker_written(&limit, outcome),
-            Command::RequestSeen(view) => self.request_seen(view),
-            Command::RequestRelisted(view) => self.request_relisted(view),
-            Command::RequestVanished(view) => self.request_vanished(view),
+            } => self.on_status_written(&limit, &batch, outcome),
+            Command::ChildWritten { limit, outcome } => self.on_worker_written(&limit, outcome),
+            Command::RequestSeen(view) => self.observe_request(view),
+            Command::RequestRelisted(view) => self.on_request_relisted(view),
+            Command::RequestVanished(view) => self.on_request_vanished(view),
             Command::RequestsRelisted {
                 kind,
                 scope,
                 present,
-            } => self.requests_relisted(kind, scope.as_ref(), &present),
-            Command::RequestRead { uid, found } => self.request_read(&uid, found),
+            } => self.on_relist_complete(kind, scope.as_ref(), &present),
+            Command::RequestRead { uid, found } => self.on_request_read(&uid, found),
             Command::RequestPatched {
                 uid,
                 patch,
                 outcome,
-            } => self.request_patched(&uid, patch, outcome),
-            Command::ClaimDeleted { uid, outcome } => self.claim_deleted(&uid, &outcome),
-            Command::HolderPodRead { uid, found } => self.holder_pod_read(&uid, &found),
-            Command::JobPodsRead { job, running } => self.job_pods_read(&job, running),
+            } => self.on_request_patched(&uid, patch, outcome),
+            Command::ClaimDeleted { uid, outcome } => self.on_claim_deleted(&uid, &outcome),
+            Command::HolderPodRead { uid, found } => self.on_holder_pod_read(&uid, &found),
+            Command::JobPodsRead { job, running } => self.on_job_pods_read(&job, running),
             Command::NodeRead {
                 node,
                 out_of_service,
-            } => self.node_read(&node, out_of_service),
-            Command::RequestsListed { ticket, listed } => self.requests_listed(ticket, listed),
-            Command::NamespaceSeen { name, labels } => self.namespace_seen(&name, labels),
-            Command::GuardsSeen { missing } => self.guards_seen(missing),
-            Command::CrdsSeen { lacking } => self.crds_seen(lacking),
-            Command::Lead { epoch } => self.lead(epoch),
+            } => self.on_node_read(&node, out_of_service),
+            Command::RequestsListed { ticket, listed } => self.on_requests_listed(ticket, listed),
+            Command::NamespaceSeen { name, labels } => self.on_namespace_event(&name, labels),
+            Command::GuardsSeen { missing } => self.on_guards_checked(missing),
+            Command::CrdsSeen { lacking } => self.on_crds_checked(lacking),
+            Command::Lead { epoch } => self.become_leader(epoch),
             Command::Tick => {}
         }
         self.fire_timers();
@@ -274,28 +301,28 @@ impl Ledger {
     /// the next event or deadline.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if self.epoch().is_none() {
-            self.follow();
+            self.drain_as_follower();
         }
         if !self.leads() {
             return None;
         }
         loop {
-            if let Some(effect) = self.work.next_effect() {
+            if let Some(effect) = self.work_queue.next_effect() {
                 return Some(effect);
             }
-            if let Some(uid) = self.work.next_request() {
-                if self.may_look(|| Looked::Request(uid.clone())) {
-                    self.review(&uid);
+            if let Some(uid) = self.work_queue.next_request() {
+                if self.may_reconcile(|| ReconcileKey::Request(uid.clone())) {
+                    self.reconcile(&uid);
                 }
-            } else if let Some(mut limits) = self.work.next_passes() {
-                limits.retain(|key| self.may_look(|| Looked::Limit(key.clone())));
+            } else if let Some(mut limits) = self.work_queue.next_passes() {
+                limits.retain(|key| self.may_reconcile(|| ReconcileKey::Limit(key.clone())));
                 self.grant(&limits);
-            } else if let Some(key) = self.work.next_limit() {
-                if self.may_look(|| Looked::Limit(key.clone())) {
-                    self.write_if_needed(&key);
+            } else if let Some(key) = self.work_queue.next_limit() {
+                if self.may_reconcile(|| ReconcileKey::Limit(key.clone())) {
+                    self.reconcile_limit(&key);
                 }
             } else if !self.start_reads() && !self.start_listing() {
-                self.looks.end_pass();
+                self.loop_guard.end_pass();
                 return None;
             }
         }
@@ -303,7 +330,7 @@ impl Ledger {
 
     /// Returns when to call [`handle`](Self::handle) again if no event arrives first.
     pub fn poll_deadline(&self) -> Option<Tick> {
-        self.epoch().and_then(|_| self.work.next_wake())
+        self.epoch().and_then(|_| self.work_queue.next_wake())
     }
 
     /// Returns the cumulative counters. The sample lists are drained, so each entry is returned
@@ -324,94 +351,98 @@ impl Ledger {
     }
 
     fn fire_timers(&mut self) {
-        let follows = self.epoch().is_none();
-        while let Some(timer) = self.work.due(self.context.now.tick) {
-            if follows {
+        let is_follower = self.epoch().is_none();
+        while let Some(timer) = self.work_queue.pop_due(self.context.now.tick) {
+            if is_follower {
                 // A follower drops its timers. They are set again when it becomes the leader.
                 continue;
             }
             match timer {
-                Timer::Request(uid) => self.work.request(&uid),
-                Timer::Limit(key) => self.work.write(&key),
-                Timer::Level(key) => self.work.pass(&key),
-                Timer::Notice(uid) => self.notice(&uid),
-                Timer::Summary => self.summarise(),
+                Timer::Request(uid) => self.work_queue.request(&uid),
+                Timer::Limit(key) => self.work_queue.write(&key),
+                Timer::Level(key) => self.work_queue.pass(&key),
+                Timer::WaitEvent(uid) => self.emit_wait_event(&uid),
+                Timer::Summary => self.emit_summaries(),
                 Timer::Listing => {}
             }
         }
     }
 
     /// Reconciles a request: resolves the limits it names, then decides its next step.
-    fn review(&mut self, uid: &Uid) {
-        self.place(uid);
-        self.ask(uid, Request::review);
-        self.note_newest(uid);
-        self.note_kept(uid);
+    fn reconcile(&mut self, uid: &Uid) {
+        self.update_queue_state(uid);
+        self.with_request(uid, Request::reconcile);
+        self.update_only_latest(uid);
+        self.update_pooled(uid);
     }
 
     /// Calls `decide` on a request and applies the resulting actions.
-    fn ask(&mut self, uid: &Uid, look: impl FnOnce(&mut Request, &Context, &mut Actions)) {
+    fn with_request(
+        &mut self,
+        uid: &Uid,
+        decide: impl FnOnce(&mut Request, &Context, &mut Actions),
+    ) {
         let mut actions = std::mem::take(&mut self.actions);
         if let Some(request) = self.requests.get_mut(uid) {
-            look(request, &self.context, &mut actions);
+            decide(request, &self.context, &mut actions);
         }
         for action in actions.drain(..) {
-            self.carry_out(uid, action);
+            self.apply_action(uid, action);
         }
         self.actions = actions;
     }
 
     /// Starts every possible grant among the requests that a change in `limits` can affect.
     fn grant(&mut self, limits: &BTreeSet<LimitKey>) {
-        let concerned = self.context.queues.connected(limits);
-        let mut pass = Pass::new(&concerned, &self.context);
+        let affected = self.context.queues.connected(limits);
+        let mut pass = Pass::new(&affected, &self.context);
         let mut blocked = Vec::new();
         while let Some(outcome) = pass.next(&self.context) {
             match outcome {
-                Outcome::Goes(uid, shape) => {
-                    if self.may_look(|| Looked::Request(uid.clone())) {
-                        self.ask(&uid, |request, context, actions| {
+                PassOutcome::Grantable(uid, shape) => {
+                    if self.may_reconcile(|| ReconcileKey::Request(uid.clone())) {
+                        self.with_request(&uid, |request, context, actions| {
                             request.acquire(shape, context, actions);
                         });
                     }
                 }
-                Outcome::TooMany(uid) => {
+                PassOutcome::TooManyCopies(uid) => {
                     if let Some(request) = self.requests.get_mut(&uid) {
-                        request.ask_for_one();
-                        self.work.request(&uid);
+                        request.fall_back_to_one_copy();
+                        self.work_queue.request(&uid);
                     }
                 }
-                Outcome::Blocked(head) => {
+                PassOutcome::Blocked(head) => {
                     let Some(request) = self.requests.get_mut(&head.uid) else {
                         continue;
                     };
-                    if request.note_tried() {
+                    if request.mark_tried() {
                         let soon = self.context.now.tick.after(Span(1));
-                        self.work.wake(soon, Timer::Request(head.uid.clone()));
+                        self.work_queue.wake(soon, Timer::Request(head.uid.clone()));
                     }
-                    self.context.queues.keep_turn(head.shape, head.keeps_turn);
+                    self.context.queues.set_pinned(head.shape, head.is_pinned);
                     blocked.push(head);
                 }
             }
         }
         self.recall(limits, &blocked);
-        for (key, at) in pass.wakes() {
-            self.work.wake(at, Timer::Level(key));
+        for (key, at) in pass.wakeups() {
+            self.work_queue.wake(at, Timer::Level(key));
         }
         // A waiting request is counted in the status of only the limit that blocks it, which may
         // have changed.
-        for id in concerned {
-            let limit = self.context.queue_waits_for(id);
-            for key in self.context.queues.count_for(id, limit) {
-                self.work.write(&key);
+        for id in affected {
+            let limit = self.context.blocking_limit(id);
+            for key in self.context.queues.set_blocked_on(id, limit) {
+                self.work_queue.write(&key);
             }
         }
     }
 
     /// Enqueues all requests that name a limit.
-    fn look_at_requests_of(&mut self, key: &LimitKey) {
+    fn enqueue_requests_of(&mut self, key: &LimitKey) {
         if let Some(limit) = self.context.limits.get(key) {
-            self.work.requests(limit.named_by().iter().cloned());
+            self.work_queue.requests(limit.named_by().iter().cloned());
         }
     }
 }

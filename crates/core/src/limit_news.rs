@@ -12,112 +12,115 @@ use super::data::{
     Admits, Batch, ChildOutcome, Effect, Found, Lease, LimitKey, LimitKind, LimitObject, Mode,
     Name, Uid, WriteOutcome,
 };
-use super::limit::{Answered, Changes, Doubt, Former, Limit, Purpose, Reading, Recount, Shown};
-use super::messages::{Cause, Notice};
+use super::limit::{
+    ConfirmedState, Limit, LimitDelta, ReadResult, RecountPhase, StaleReason, Tombstone,
+    WriteFollowUp, WritePurpose,
+};
+use super::messages::{Cause, EventMessage};
 use super::request::Request;
 use super::timers::Timer;
 
 impl Ledger {
     /// Handles a version delivered by the watch.
-    pub(super) fn limit_shown(&mut self, object: LimitObject) {
+    pub(super) fn on_limit_event(&mut self, object: LimitObject) {
         let (key, uid) = (object.key.clone(), object.uid.clone());
-        self.limit_seen(object);
+        self.observe_limit(object);
         let limit = self.context.limits.get_mut(&key);
-        if limit.is_some_and(|limit| limit.note_shown(&uid)) {
-            self.work.write(&key);
+        if limit.is_some_and(|limit| limit.mark_watched(&uid)) {
+            self.work_queue.write(&key);
         }
     }
 
     /// Handles a version from the watch or from a response.
-    pub(super) fn limit_seen(&mut self, object: LimitObject) {
+    pub(super) fn observe_limit(&mut self, object: LimitObject) {
         let key = object.key.clone();
         if self.apply_newer(object) {
-            self.look_at_limit(&key);
+            self.enqueue_limit(&key);
         }
     }
 
     /// Applies a version if it is newer than the cached one. Returns `true` if it was applied.
     fn apply_newer(&mut self, object: LimitObject) -> bool {
-        let known = self.context.limits.get(&object.key);
-        if known.is_some_and(|limit| !limit.is_news(&object)) {
+        let cached = self.context.limits.get(&object.key);
+        if cached.is_some_and(|limit| !limit.is_newer(&object)) {
             return false;
         }
         let key = object.key.clone();
-        let existed = known.is_some_and(Limit::exists);
+        let existed = cached.is_some_and(Limit::exists);
         let limits = &mut self.context.limits;
-        let family_set_aside = limits.family_set_aside(&object);
-        let changes = limits.at(&key).see(
+        let family_quarantine = limits.family_quarantine(&object);
+        let delta = limits.get_or_insert(&key).observe(
             object,
-            family_set_aside,
-            self.term.horizon(),
+            family_quarantine,
+            self.leadership.horizon(),
             &self.options.process,
             self.context.now.tick,
         );
-        self.note_epoch(&key);
+        self.observe_epoch(&key);
         let limit = self.context.limits.get(&key);
         let lets_through = limit.is_some_and(|it| it.is_disabled() || it.is_open());
-        if existed && changes.is_reshaped || lets_through {
-            self.recounts.note_change(&key);
+        if existed && delta.is_reshaped || lets_through {
+            self.recounts.record_change(&key);
         }
-        self.follow_changes(&key, changes);
+        self.propagate_delta(&key, delta);
         true
     }
 
     /// Propagates the changes of a limit to the affected requests and limits.
-    fn follow_changes(&mut self, key: &LimitKey, changes: Changes) {
-        for uid in changes.left {
-            self.lease_left(key, &uid);
-            self.work.request(&uid);
+    fn propagate_delta(&mut self, key: &LimitKey, delta: LimitDelta) {
+        for uid in delta.removed {
+            self.on_lease_removed(key, &uid);
+            self.work_queue.request(&uid);
         }
-        for lease in changes.came {
-            self.lease_came(key, &lease);
-            self.work.request(&lease.uid);
+        for lease in delta.added {
+            self.on_lease_added(key, &lease);
+            self.work_queue.request(&lease.uid);
         }
-        for uid in changes.shrunk {
+        for uid in delta.shrunk {
             if let Some(request) = self.requests.get_mut(&uid) {
-                request.look_anew(self.context.now.tick);
+                request.require_live_read(self.context.now.tick);
             }
         }
-        self.work.requests(changes.changed);
-        if changes.quarantine && self.leads() {
-            self.tell_quarantine(key);
+        self.work_queue.requests(delta.changed);
+        if delta.quarantine && self.leads() {
+            self.emit_quarantine(key);
         }
-        if changes.set_aside {
-            self.pass_on_quarantine(key);
+        if delta.manual_quarantine {
+            self.propagate_quarantine(key);
         }
-        if changes.is_reshaped {
+        if delta.is_reshaped {
             self.invalidate_references(key);
-            if !changes.is_other {
-                self.look_at_workers_holders(key);
+            if !delta.is_replaced {
+                self.enqueue_worker_holders(key);
             }
         }
-        if changes.concerns_all {
-            self.look_at_requests_of(key);
+        if delta.affects_all {
+            self.enqueue_requests_of(key);
             if let Some(limit) = self.context.limits.get(key) {
-                self.work.requests(limit.holders().cloned());
+                self.work_queue.requests(limit.holders().cloned());
             }
-            self.look_at_limit(key);
+            self.enqueue_limit(key);
         }
     }
 
-    fn lease_came(&mut self, key: &LimitKey, lease: &Lease) {
+    fn on_lease_added(&mut self, key: &LimitKey, lease: &Lease) {
         let now = self.context.now.tick;
-        let tenants = &mut self.tenants;
+        let tenants = &mut self.memory_quota;
         let new = || {
             let request = Request::unresolved(lease, now);
-            tenants.change(&lease.namespace, 0, request.weight());
+            tenants.update(&lease.namespace, 0, request.weight());
             Box::new(request)
         };
         let request = self.requests.entry(lease.uid.clone()).or_insert_with(new);
-        request.lease_came(key);
+        request.on_lease_added(key);
     }
 
-    fn lease_left(&mut self, key: &LimitKey, uid: &Uid) {
-        self.context.kept.forget(key, uid);
+    fn on_lease_removed(&mut self, key: &LimitKey, uid: &Uid) {
+        self.context.pooled.remove(key, uid);
         let Some(request) = self.requests.get_mut(uid) else {
             return;
         };
-        request.lease_left(key, self.context.now.tick);
+        request.on_lease_removed(key, self.context.now.tick);
         // The request was known only through its leases, and the last one is gone.
         if request.is_unresolved() && request.held().is_empty() {
             self.drop_request(uid);
@@ -131,22 +134,25 @@ impl Ledger {
         };
         for uid in limit.named_by() {
             if let Some(request) = self.requests.get_mut(uid) {
-                request.forget_resolution();
+                request.invalidate_resolution();
             }
-            self.work.request(uid);
+            self.work_queue.request(uid);
         }
     }
 
-    pub(super) fn limit_deleted(&mut self, last: &LimitObject) {
-        let known = self.context.limits.uid(&last.key);
-        if known.is_none_or(|uid| *uid == last.uid) {
-            let former = last.status.read().map(|status| Former::of(status));
-            self.limit_gone(&last.key, former);
+    pub(super) fn on_limit_deleted(&mut self, last: &LimitObject) {
+        let cached = self.context.limits.uid(&last.key);
+        if cached.is_none_or(|uid| *uid == last.uid) {
+            let tombstone = last
+                .status
+                .read()
+                .map(|status| Tombstone::from_status(status));
+            self.on_limit_gone(&last.key, tombstone);
         }
     }
 
     /// Handles the disappearance of a limit object.
-    fn limit_gone(&mut self, key: &LimitKey, former: Option<Former>) {
+    fn on_limit_gone(&mut self, key: &LimitKey, tombstone: Option<Tombstone>) {
         let held = self
             .context
             .limits
@@ -154,35 +160,35 @@ impl Ledger {
             .map_or(0, |it| it.holders().len());
         if held > 0 && self.leads() {
             self.stats.gone_while_held = self.stats.gone_while_held.saturating_add(1);
-            self.tell_limit(key, Notice::GoneWhileHeld(held));
+            self.emit_for_limit(key, EventMessage::GoneWhileHeld(held));
         }
-        self.forget_incarnation(key, former);
+        self.forget_incarnation(key, tombstone);
     }
 
-    fn forget_incarnation(&mut self, key: &LimitKey, former: Option<Former>) {
+    fn forget_incarnation(&mut self, key: &LimitKey, tombstone: Option<Tombstone>) {
         // Nothing changes if the object did not exist before. Requests waiting for a live read keep
         // waiting.
         let Some(limit) = self.context.limits.get_mut(key).filter(|it| it.exists()) else {
             return;
         };
         // A fenced limit that had no holders when it was deleted has no grants in flight.
-        let is_over = |it: &Former| it.narrow && it.holders.is_empty();
-        if !former.as_ref().is_some_and(is_over) {
-            self.recounts.note_change(key);
+        let is_drained = |it: &Tombstone| it.is_exhaustive && it.holders.is_empty();
+        if !tombstone.as_ref().is_some_and(is_drained) {
+            self.recounts.record_change(key);
         }
-        let changes = limit.vanish(former);
-        self.follow_changes(key, changes);
-        self.context.limits.forget_if_idle(key);
+        let delta = limit.on_deleted(tombstone);
+        self.propagate_delta(key, delta);
+        self.context.limits.remove_if_unused(key);
     }
 
-    pub(super) fn limits_listed(
+    pub(super) fn on_limits_listed(
         &mut self,
         kind: LimitKind,
         scope: Option<&Name>,
         objects: Vec<LimitObject>,
     ) {
         // Limits may have been created and deleted while the watch was down.
-        self.recounts.forget_list();
+        self.recounts.invalidate_list();
         let present: BTreeSet<&LimitKey> = objects.iter().map(|object| &object.key).collect();
         let is_missing = |(key, limit): &(&LimitKey, &Limit)| {
             let listed = key.kind == kind && scope.is_none_or(|scope| key.namespace == *scope);
@@ -193,72 +199,72 @@ impl Ledger {
         for key in missing {
             // The list may be older than the cache, so a live read must confirm the deletion.
             if let Some(limit) = self.context.limits.get_mut(&key) {
-                limit.doubt(Doubt::Listed);
+                limit.mark_stale(StaleReason::ListMismatch);
             }
-            self.work.write(&key);
+            self.work_queue.write(&key);
         }
         for object in objects {
             let limit = self.context.limits.get_mut(&object.key);
-            if limit.is_some_and(|limit| limit.is_doubted_by(&object)) {
-                self.work.write(&object.key);
+            if limit.is_some_and(|limit| limit.check_listed(&object)) {
+                self.work_queue.write(&object.key);
             }
-            self.limit_seen(object);
+            self.observe_limit(object);
         }
     }
 
-    pub(super) fn limit_read(&mut self, key: &LimitKey, found: Found<Box<LimitObject>>) {
+    pub(super) fn on_limit_read(&mut self, key: &LimitKey, found: Found<Box<LimitObject>>) {
         let now = self.context.now.tick;
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;
         };
-        match limit.read_ended(found, now) {
-            Reading::Nothing => {}
-            Reading::Restored(object) => self.limit_restored(*object),
-            Reading::Present(object, asked) => {
+        match limit.on_read(found, now) {
+            ReadResult::Inconclusive => {}
+            ReadResult::Restored(object) => self.on_limit_restored(*object),
+            ReadResult::Present(object, waiters) => {
                 let spec = object.spec.read();
                 let disabled = spec.is_some_and(|spec| spec.mode == Mode::Disabled);
                 let status = object.status.read();
-                let says_so = status.is_some_and(|status| status.open && !status.fenced);
-                self.end_doubt(key, *object);
-                let open = disabled && says_so;
-                self.confirm(key, asked, Shown::Present { open });
+                let status_open = status.is_some_and(|status| status.open && !status.fenced);
+                self.apply_live_read(key, *object);
+                let open = disabled && status_open;
+                self.notify_confirmed(key, waiters, ConfirmedState::Present { open });
             }
-            Reading::Absent(asked) => {
-                self.limit_gone(key, None);
+            ReadResult::Absent(waiters) => {
+                self.on_limit_gone(key, None);
                 if let Some(limit) = self.context.limits.get_mut(key) {
-                    limit.note_absence();
+                    limit.record_absent();
                 }
-                self.confirm(key, asked, Shown::Absent);
+                self.notify_confirmed(key, waiters, ConfirmedState::Absent);
             }
         }
-        self.look_at_limit(key);
+        self.enqueue_limit(key);
     }
 
     /// Passes the result of a live read to the requests that were waiting for it.
-    fn confirm(&mut self, key: &LimitKey, asked: BTreeSet<Uid>, shown: Shown) {
-        for uid in asked {
+    fn notify_confirmed(&mut self, key: &LimitKey, waiters: BTreeSet<Uid>, state: ConfirmedState) {
+        for uid in waiters {
             if let Some(request) = self.requests.get_mut(&uid) {
-                request.limit_confirmed(key, shown);
-                self.work.request(&uid);
+                request.on_limit_confirmed(key, state);
+                self.work_queue.request(&uid);
             }
         }
     }
 
     /// Applies the version returned by a live read. If the outcome of a write is unknown, this
     /// version reveals whether the write was applied.
-    fn end_doubt(&mut self, key: &LimitKey, object: LimitObject) {
+    fn apply_live_read(&mut self, key: &LimitKey, object: LimitObject) {
         let limit = self.context.limits.get(key);
         let applied = limit.and_then(|limit| limit.was_applied(&object));
         if applied == Some(true) {
-            self.status_applied(key, object);
+            self.on_status_applied(key, object);
             return;
         }
-        self.limit_seen(object);
+        self.observe_limit(object);
         if applied == Some(false)
             && let Some(limit) = self.context.limits.get_mut(key)
         {
             limit.requeue();
-            self.work.limit(key);
+            self.work_queue.limit(key);
         }
     }
 
@@ -266,20 +272,25 @@ impl Ledger {
     /// cached when the read started.
     ///
     /// The older version replaces the cached one, and running holders are recounted.
-    fn limit_restored(&mut self, object: LimitObject) {
+    fn on_limit_restored(&mut self, object: LimitObject) {
         let key = object.key.clone();
-        self.recounts.forget_list();
+        self.recounts.invalidate_list();
         self.stats.pasts_restored = self.stats.pasts_restored.saturating_add(1);
         self.forget_incarnation(&key, None);
-        self.limit_seen(object);
+        self.observe_limit(object);
         if let Some(limit) = self.context.limits.get_mut(&key) {
-            limit.set_recount(Recount::Needed);
+            limit.set_recount(RecountPhase::Needed);
         }
-        self.look_at_limit(&key);
-        self.tell_limit(&key, Notice::BackupRestored);
+        self.enqueue_limit(&key);
+        self.emit_for_limit(&key, EventMessage::BackupRestored);
     }
 
-    pub(super) fn status_written(&mut self, key: &LimitKey, batch: &Batch, outcome: WriteOutcome) {
+    pub(super) fn on_status_written(
+        &mut self,
+        key: &LimitKey,
+        batch: &Batch,
+        outcome: WriteOutcome,
+    ) {
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;
         };
@@ -293,76 +304,78 @@ impl Ledger {
             | WriteOutcome::Refused(_)
             | WriteOutcome::Busy => None,
         };
-        let answered = limit.answered(batch, outcome, self.context.now.tick);
+        let follow_up = limit.on_write_outcome(batch, outcome, self.context.now.tick);
         if let Some(counter) = counter
-            && !matches!(answered, Answered::Nothing)
+            && !matches!(follow_up, WriteFollowUp::Ignore)
         {
             *counter = counter.saturating_add(1);
         }
-        match answered {
-            Answered::Nothing => {}
-            Answered::Applied(object) => self.status_applied(key, *object),
-            Answered::Again(write) => self.work.effect(Effect::WriteStatus(write)),
-            Answered::Read => self.work.write(key),
-            Answered::Requeued => self.work.limit(key),
-            Answered::Rejected(uid, message) => {
+        match follow_up {
+            WriteFollowUp::Ignore => {}
+            WriteFollowUp::Applied(object) => self.on_status_applied(key, *object),
+            WriteFollowUp::Resend(write) => self.work_queue.effect(Effect::WriteStatus(write)),
+            WriteFollowUp::Read => self.work_queue.write(key),
+            WriteFollowUp::Requeued => self.work_queue.limit(key),
+            WriteFollowUp::Rejected(uid, message) => {
                 if let Some(request) = self.requests.get_mut(&uid) {
                     let until = self.context.now.tick.after(OPEN_GATE_REFUSED_PARK);
-                    let why = format!("lease on {key}: {message}");
-                    request.hold_back(until, Cause::RevealRefused(why.into()));
-                    self.work.wake(until, Timer::Request(uid.clone()));
-                    self.work.request(&uid);
+                    let detail = format!("lease on {key}: {message}");
+                    request.park(until, Cause::RevealRefused(detail.into()));
+                    self.work_queue.wake(until, Timer::Request(uid.clone()));
+                    self.work_queue.request(&uid);
                 }
-                self.work.limit(key);
+                self.work_queue.limit(key);
             }
         }
     }
 
-    fn status_applied(&mut self, key: &LimitKey, object: LimitObject) {
+    fn on_status_applied(&mut self, key: &LimitKey, object: LimitObject) {
         let now = self.context.now.tick;
         let limit = self.context.limits.get_mut(key);
-        let Some(applied) = limit.and_then(|limit| limit.applied(&object, now)) else {
+        let Some(applied) = limit.and_then(|limit| limit.on_write_applied(&object, now)) else {
             return;
         };
         let leases = object.status.read().map_or(0, |it| it.entries().count());
         if self.options.spares_etcd
             && let Some(limit) = self.context.limits.get_mut(key)
         {
-            limit.delay_writes(self.turns.after(leases, now));
+            limit.delay_writes(self.write_pacer.record_write(leases, now));
         }
-        self.work.requests(applied.holders);
+        self.work_queue.requests(applied.holders);
         if applied.opened {
-            self.look_at_requests_of(key);
+            self.enqueue_requests_of(key);
         }
         self.apply_newer(object);
         match applied.purpose {
-            Purpose::Plain => {}
-            Purpose::Floor => self.floor_written(key),
-            Purpose::CountRunning => self.stats.recounts = self.stats.recounts.saturating_add(1),
+            WritePurpose::Plain => {}
+            WritePurpose::Floor => self.on_floor_written(key),
+            WritePurpose::CountRunning => {
+                self.stats.recounts = self.stats.recounts.saturating_add(1)
+            }
         }
         if !applied.settled {
-            self.look_at_limit(key);
+            self.enqueue_limit(key);
         }
     }
 
     /// Handles the response to creating, updating or deleting a worker limit.
-    pub(super) fn worker_written(&mut self, key: &LimitKey, outcome: ChildOutcome) {
+    pub(super) fn on_worker_written(&mut self, key: &LimitKey, outcome: ChildOutcome) {
         let now = self.context.now.tick;
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;
         };
-        if limit.worker_written(&outcome, now) {
-            let former = limit.status().map(Former::of);
-            self.limit_gone(key, former);
+        if limit.on_worker_written(&outcome, now) {
+            let tombstone = limit.status().map(Tombstone::from_status);
+            self.on_limit_gone(key, tombstone);
         }
         if let ChildOutcome::Written(object) = outcome {
-            self.limit_seen(*object);
+            self.observe_limit(*object);
         }
-        self.look_at_limit(key);
+        self.enqueue_limit(key);
     }
 
     /// Updates the labels of a namespace, which may determine which limits admit it.
-    pub(super) fn namespace_seen(&mut self, name: &Name, labels: Option<BTreeMap<Name, Name>>) {
+    pub(super) fn on_namespace_event(&mut self, name: &Name, labels: Option<BTreeMap<Name, Name>>) {
         let namespaces = &mut self.context.namespaces;
         if namespaces.get(name) == labels.as_ref() {
             return;
@@ -379,30 +392,30 @@ impl Ledger {
             for uid in limit.named_by() {
                 let request = self.requests.get_mut(uid);
                 if let Some(request) = request.filter(|it| it.view().namespace == *name) {
-                    request.forget_resolution();
-                    self.work.request(uid);
+                    request.invalidate_resolution();
+                    self.work_queue.request(uid);
                 }
             }
         }
     }
 
-    pub(super) fn guards_seen(&mut self, missing: Arc<str>) {
+    pub(super) fn on_guards_checked(&mut self, missing: Arc<str>) {
         if self.guards_missing.as_ref() != Some(&missing) {
             self.guards_missing = Some(missing);
-            self.describe_all();
+            self.enqueue_all_writes();
         }
     }
 
-    pub(super) fn crds_seen(&mut self, lacking: Arc<str>) {
+    pub(super) fn on_crds_checked(&mut self, lacking: Arc<str>) {
         if self.crds_lacking.as_ref() != Some(&lacking) {
             self.crds_lacking = Some(lacking);
-            self.describe_all();
+            self.enqueue_all_writes();
         }
     }
 
-    fn describe_all(&mut self) {
+    fn enqueue_all_writes(&mut self) {
         for key in self.context.limits.keys() {
-            self.work.write(key);
+            self.work_queue.write(key);
         }
     }
 }

@@ -17,82 +17,82 @@ use super::Ledger;
 use super::data::bounds::{ENDLESS_ASIDE, LOOKS_UNCOUNTED, POOL_LOOKS_MAX, REQUEST_LOOKS_MAX};
 use super::data::{LimitKey, Tick, Uid};
 use super::messages::Cause;
-use super::queue::Place;
-use super::request::Stage;
+use super::queue::QueueState;
+use super::request::PhaseKind;
 use super::timers::Timer;
 
 /// The object being reconciled.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Looked {
+pub(super) enum ReconcileKey {
     Request(Uid),
     Limit(LimitKey),
 }
 
 /// Reconcile counts for the current pass, and the set of suspended objects.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Looks {
+pub(super) struct LoopGuard {
     total: usize,
     /// Reconciles per object. Short passes are not counted.
-    counted: BTreeMap<Looked, usize>,
+    counts: BTreeMap<ReconcileKey, usize>,
     /// Suspended objects, and when each suspension expires.
-    aside: BTreeMap<Looked, Tick>,
+    suspended: BTreeMap<ReconcileKey, Tick>,
 }
 
-impl Looks {
+impl LoopGuard {
     /// Resets the counts once the work queue is empty.
     pub(super) fn end_pass(&mut self) {
         self.total = 0;
-        self.counted.clear();
+        self.counts.clear();
     }
 }
 
 impl Ledger {
     /// Returns `false` if the object is suspended or has been reconciled too often in this pass.
-    pub(super) fn may_look(&mut self, at: impl FnOnce() -> Looked) -> bool {
-        self.looks.total = self.looks.total.saturating_add(1);
-        if self.looks.total <= LOOKS_UNCOUNTED && self.looks.aside.is_empty() {
+    pub(super) fn may_reconcile(&mut self, make_key: impl FnOnce() -> ReconcileKey) -> bool {
+        self.loop_guard.total = self.loop_guard.total.saturating_add(1);
+        if self.loop_guard.total <= LOOKS_UNCOUNTED && self.loop_guard.suspended.is_empty() {
             return true;
         }
-        let object = at();
-        match self.looks.aside.get(&object) {
+        let object = make_key();
+        match self.loop_guard.suspended.get(&object) {
             Some(until) if *until > self.context.now.tick => return false,
-            Some(_) => self.take_back(&object),
+            Some(_) => self.resume(&object),
             None => {}
         }
-        let looks = self.looks.counted.entry(object.clone()).or_default();
-        *looks = looks.saturating_add(1);
-        let most = match object {
-            Looked::Request(_) => REQUEST_LOOKS_MAX,
-            Looked::Limit(_) => POOL_LOOKS_MAX,
+        let count = self.loop_guard.counts.entry(object.clone()).or_default();
+        *count = count.saturating_add(1);
+        let max = match object {
+            ReconcileKey::Request(_) => REQUEST_LOOKS_MAX,
+            ReconcileKey::Limit(_) => POOL_LOOKS_MAX,
         };
-        if *looks <= most {
+        if *count <= max {
             return true;
         }
-        self.put_aside(object);
+        self.suspend(object);
         false
     }
 
-    fn put_aside(&mut self, object: Looked) {
+    fn suspend(&mut self, object: ReconcileKey) {
         let until = self.context.now.tick.after(ENDLESS_ASIDE);
         let name: Arc<str> = match &object {
-            Looked::Request(uid) => {
-                self.work.wake(until, Timer::Request(uid.clone()));
+            ReconcileKey::Request(uid) => {
+                self.work_queue.wake(until, Timer::Request(uid.clone()));
                 self.leave_queue(uid);
                 let view = self.requests.get(uid).map(|request| request.view());
                 let name = view.map(|view| format!("{}/{}", view.namespace, view.name));
                 format!("{} ({uid})", name.unwrap_or_default()).into()
             }
-            Looked::Limit(key) => {
-                self.work.wake(until, Timer::Limit(key.clone()));
+            ReconcileKey::Limit(key) => {
+                self.work_queue.wake(until, Timer::Limit(key.clone()));
                 if let Some(limit) = self.context.limits.get_mut(key) {
-                    limit.set_endless(true);
+                    limit.set_suspended(true);
                 }
-                self.tell_quarantine(key);
+                self.emit_quarantine(key);
                 key.to_string().into()
             }
         };
         self.stats.endless.push(name);
-        self.looks.aside.insert(object, until);
+        self.loop_guard.suspended.insert(object, until);
     }
 
     /// Makes a waiting request ineligible, so that the next queue pass skips it. Requests in other
@@ -101,24 +101,24 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
-        if request.stage() == Stage::Waiting {
-            let place = match request.place().shape() {
-                Some(shape) => Place::Ineligible(shape, Cause::Endless),
-                None => Place::Unresolvable(Cause::Endless),
+        if request.phase_kind() == PhaseKind::Waiting {
+            let state = match request.queue_state().shape() {
+                Some(shape) => QueueState::Ineligible(shape, Cause::Endless),
+                None => QueueState::Unresolvable(Cause::Endless),
             };
-            self.move_in_queue(uid, place);
+            self.set_queue_state(uid, state);
         }
     }
 
-    fn take_back(&mut self, object: &Looked) {
-        self.looks.aside.remove(object);
-        if let Looked::Limit(key) = object
+    fn resume(&mut self, object: &ReconcileKey) {
+        self.loop_guard.suspended.remove(object);
+        if let ReconcileKey::Limit(key) = object
             && let Some(limit) = self.context.limits.get_mut(key)
         {
-            limit.set_endless(false);
-            self.tell_quarantine(key);
-            self.work.limit(key);
-            self.look_at_requests_of(key);
+            limit.set_suspended(false);
+            self.emit_quarantine(key);
+            self.work_queue.limit(key);
+            self.enqueue_requests_of(key);
         }
     }
 }

@@ -12,50 +12,50 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::data::{About, Name, RequestView, Uid};
-use super::messages::{Cause, Notice};
+use super::messages::{Cause, EventMessage};
 
 /// The total weight of tracked requests, in kilobytes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Tenants {
+pub(super) struct MemoryQuota {
     weights: BTreeMap<Name, usize>,
     total: usize,
     /// Namespaces in which a request was rejected for exceeding a quota.
-    turned_away: BTreeSet<Name>,
+    rejected: BTreeSet<Name>,
 }
 
-impl Tenants {
+impl MemoryQuota {
     /// Records a change in the weight of a request in `namespace`. An untracked request weighs 0.
-    pub(super) fn change(&mut self, namespace: &Name, before: usize, now: usize) {
-        if before == now {
+    pub(super) fn update(&mut self, namespace: &Name, old: usize, new: usize) {
+        if old == new {
             return;
         }
-        self.total = self.total.saturating_sub(before).saturating_add(now);
+        self.total = self.total.saturating_sub(old).saturating_add(new);
         let Some(sum) = self.weights.get_mut(namespace) else {
-            self.weights.insert(namespace.clone(), now);
+            self.weights.insert(namespace.clone(), new);
             return;
         };
-        *sum = sum.saturating_sub(before).saturating_add(now);
+        *sum = sum.saturating_sub(old).saturating_add(new);
         if *sum == 0 {
             self.weights.remove(namespace);
         }
     }
 
-    fn of(&self, namespace: &Name) -> usize {
+    fn weight_of(&self, namespace: &Name) -> usize {
         self.weights.get(namespace).copied().unwrap_or_default()
     }
 }
 
 impl Ledger {
     /// Returns whether a waiting request fits in the quota, and emits an event if it does not.
-    pub(super) fn may_follow(&mut self, view: &RequestView) -> bool {
-        if self.has_room_for(&view.namespace, view.weight()) {
+    pub(super) fn admit_request(&mut self, view: &RequestView) -> bool {
+        if self.fits_quota(&view.namespace, view.weight()) {
             return true;
         }
         self.stats.requests_beyond_bound = self.stats.requests_beyond_bound.saturating_add(1);
         // If the request is tracked later, it will appear newer than it is, so recounts can no
         // longer use the last list.
-        self.recounts.forget_list();
-        self.tenants.turned_away.insert(view.namespace.clone());
+        self.recounts.invalidate_list();
+        self.memory_quota.rejected.insert(view.namespace.clone());
         if self.leads() {
             let about = About::Request {
                 kind: view.kind(),
@@ -65,46 +65,49 @@ impl Ledger {
             };
             let cause = Cause::TooManyRequests;
             let note = cause.sentence();
-            self.tell(about, Notice::Waits(cause, note));
+            self.emit(about, EventMessage::Waiting(cause, note));
         }
         false
     }
 
-    fn has_room_for(&self, namespace: &Name, weight: usize) -> bool {
-        let own = self.tenants.of(namespace).saturating_add(weight);
-        let all = self.tenants.total.saturating_add(weight);
-        let most = self.options.memory;
-        own <= most.namespace && all <= most.total
+    fn fits_quota(&self, namespace: &Name, weight: usize) -> bool {
+        let namespace_total = self
+            .memory_quota
+            .weight_of(namespace)
+            .saturating_add(weight);
+        let total = self.memory_quota.total.saturating_add(weight);
+        let max = self.options.memory;
+        namespace_total <= max.namespace && total <= max.total
     }
 
     /// Drops the parsed contents of a waiting request if an edit has pushed it over the quota.
-    pub(super) fn lighten_if_too_heavy(&self, uid: &Uid, view: &mut RequestView) {
-        let Some(known) = self.requests.get(uid) else {
+    pub(super) fn truncate_if_over_quota(&self, uid: &Uid, view: &mut RequestView) {
+        let Some(tracked) = self.requests.get(uid) else {
             return;
         };
-        let more = view.weight().saturating_sub(known.weight());
-        if more > 0 && !view.is_gate_open() && !self.has_room_for(&view.namespace, more) {
-            view.lighten(Cause::TooManyRequests.sentence());
+        let growth = view.weight().saturating_sub(tracked.weight());
+        if growth > 0 && !view.is_gate_open() && !self.fits_quota(&view.namespace, growth) {
+            view.discard_contents(Cause::TooManyRequests.sentence());
         }
     }
 
     /// Returns `true` if rejected requests may now fit in the quota, in which case the caller must
     /// relist all requests.
-    pub(super) fn has_room_again(&mut self) -> bool {
-        let tenants = &self.tenants;
-        let most = self.options.memory;
-        let is_free = |namespace: &Name| tenants.of(namespace) <= nine_tenths(most.namespace);
-        let has_room =
-            tenants.total <= nine_tenths(most.total) && tenants.turned_away.iter().any(is_free);
-        if has_room {
-            self.tenants.turned_away.clear();
+    pub(super) fn take_relist_needed(&mut self) -> bool {
+        let quota = &self.memory_quota;
+        let max = self.options.memory;
+        let is_free = |namespace: &Name| quota.weight_of(namespace) <= low_watermark(max.namespace);
+        let has_capacity =
+            quota.total <= low_watermark(max.total) && quota.rejected.iter().any(is_free);
+        if has_capacity {
+            self.memory_quota.rejected.clear();
         }
-        has_room
+        has_capacity
     }
 }
 
 /// Returns the low watermark for a quota. Waiting until a tenth of the quota is free prevents
 /// back-to-back lists.
-fn nine_tenths(most: usize) -> usize {
-    most.saturating_sub(most / 10)
+fn low_watermark(max: usize) -> usize {
+    max.saturating_sub(max / 10)
 }

@@ -4,28 +4,28 @@
 
 use super::Ledger;
 use super::data::Uid;
-use super::queue::Place;
+use super::queue::QueueState;
 
 impl Ledger {
     /// Updates the index after a request was reconciled.
     ///
     /// If the request is the newest with its name, the others with that name are enqueued. A
     /// request that cannot currently be granted does not supersede others.
-    pub(super) fn note_newest(&mut self, uid: &Uid) {
+    pub(super) fn update_only_latest(&mut self, uid: &Uid) {
         let Some(request) = self.requests.get(uid) else {
             return;
         };
-        let counts = match request.place() {
-            Place::Queued(id, _) | Place::Granting(id) => {
+        let can_supersede = match request.queue_state() {
+            QueueState::Queued(id, _) | QueueState::Granting(id) => {
                 let shape = self.context.queues.shape(*id);
                 shape.is_some_and(|shape| !self.context.never_fits(shape))
             }
-            Place::NotWaiting => request.was_granted(),
-            Place::Ineligible(..) | Place::Unresolvable(_) => false,
+            QueueState::NotWaiting => request.was_granted(),
+            QueueState::Ineligible(..) | QueueState::Unresolvable(_) => false,
         };
-        let subject = request.subject();
-        let came = counts.then(|| request.came());
-        let others = self.context.newest.note(uid, subject, came);
-        self.work.requests(others);
+        let key = request.only_latest_key();
+        let order = can_supersede.then(|| request.creation_order());
+        let others = self.context.only_latest.record(uid, key, order);
+        self.work_queue.requests(others);
     }
 }

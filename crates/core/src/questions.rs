@@ -12,10 +12,10 @@ use super::Ledger;
 use super::data::{
     Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, RequestPatch, Uid, Units,
 };
-use super::messages::{Cause, Reason, RequestPhase, Told};
-use super::queue::{Place, ShapeId, Turn};
-use super::request::{Request, Stage, Uncounted};
-pub use answers::{LimitSummary, RequestState, Trouble, Wait, Waiter};
+use super::messages::{Cause, Reason, RequestPhase, RequestStatus};
+use super::queue::{QueueState, ShapeId, SortKey};
+use super::request::{PhaseKind, Request, Uncounted};
+pub use answers::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
 
 impl Ledger {
     /// Returns a summary of every existing limit and lock, in key order.
@@ -34,7 +34,7 @@ impl Ledger {
                 per_worker: limit.spec().is_some_and(|spec| spec.family.is_some()),
                 in_use: limit.in_use(self.context.now.tick),
                 outside: limit.outside(),
-                kept: status.map_or(0, |status| status.kept(is_reused)),
+                kept: status.map_or(0, |status| status.pooled(is_reused)),
                 oldest_grant: status.and_then(|it| it.entries().map(|it| it.granted_at).min()),
                 waiting: self.context.queues.waiting(key),
                 fenced: status.is_some_and(|status| status.fenced),
@@ -50,12 +50,12 @@ impl Ledger {
         // shapes than requests.
         let mut by_shape: BTreeMap<ShapeId, Option<Cause>> = BTreeMap::new();
         self.requests.values().filter_map(move |request| {
-            let cause = match request.place() {
-                Place::NotWaiting | Place::Granting(_) => return None,
-                Place::Unresolvable(cause) | Place::Ineligible(_, cause) => cause.clone(),
-                Place::Queued(id, _) => {
+            let cause = match request.queue_state() {
+                QueueState::NotWaiting | QueueState::Granting(_) => return None,
+                QueueState::Unresolvable(cause) | QueueState::Ineligible(_, cause) => cause.clone(),
+                QueueState::Queued(id, _) => {
                     let cause = by_shape.entry(*id);
-                    let cause = cause.or_insert_with(|| self.context.why_queue(*id));
+                    let cause = cause.or_insert_with(|| self.context.queue_cause(*id));
                     cause.clone()?
                 }
             };
@@ -83,14 +83,14 @@ impl Ledger {
 
     /// Returns the requests that cannot start until a user or operator acts, grouped by namespace
     /// and cause.
-    pub fn troubles(&self) -> Vec<Trouble> {
-        let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), Trouble> =
+    pub fn troubles(&self) -> Vec<BlockedRequests> {
+        let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =
             BTreeMap::new();
         for (request, cause) in self.causes().filter(|(_, cause)| cause.needs_attention()) {
             let (view, reason) = (request.view(), cause.reason());
             let limit = cause.limit().cloned();
             let group = troubles.entry((&view.namespace, reason, limit.clone()));
-            let group = group.or_insert_with(|| Trouble::of(view, reason, limit));
+            let group = group.or_insert_with(|| BlockedRequests::of(view, reason, limit));
             group.add(view);
         }
         troubles.into_values().collect()
@@ -98,7 +98,7 @@ impl Ledger {
 
     /// The previous name of [`Ledger::troubles`].
     #[deprecated(note = "renamed to `troubles`")]
-    pub fn stuck(&self) -> Vec<Trouble> {
+    pub fn stuck(&self) -> Vec<BlockedRequests> {
         self.troubles()
     }
 
@@ -109,12 +109,12 @@ impl Ledger {
     pub fn waits(&self) -> BTreeMap<LimitKey, Wait> {
         let mut waits: BTreeMap<LimitKey, Wait> = BTreeMap::new();
         for (id, shape, requests, since) in self.context.queues.all() {
-            let cause = self.context.why_queue(id);
+            let cause = self.context.queue_cause(id);
             let Some(key) = cause.as_ref().and_then(Cause::limit) else {
                 continue;
             };
-            let lacks_room = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
-            let each = match shape.demand.get(key).filter(|_| lacks_room) {
+            let is_capacity = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
+            let each = match shape.demand.get(key).filter(|_| is_capacity) {
                 Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) => amount.units(),
                 Some(Amount::Shared | Amount::Exclusive) | None => 0,
             };
@@ -168,11 +168,13 @@ impl Ledger {
     }
 
     fn state_of(&self, request: &Request) -> RequestState {
-        match request.stage() {
-            Stage::Waiting => RequestState::Waiting(self.context.why(request.place())),
-            Stage::Granting => RequestState::Granting,
-            Stage::Aborting => RequestState::Aborting,
-            Stage::Held => RequestState::Held,
+        match request.phase_kind() {
+            PhaseKind::Waiting => {
+                RequestState::Waiting(self.context.wait_cause(request.queue_state()))
+            }
+            PhaseKind::Granting => RequestState::Granting,
+            PhaseKind::Aborting => RequestState::Aborting,
+            PhaseKind::Held => RequestState::Held,
         }
     }
 
@@ -189,25 +191,26 @@ impl Ledger {
             return Vec::new();
         };
         let workers = self.context.limits.workers(key).map(|(key, _)| key);
-        let turns = std::iter::once(key).chain(workers);
-        let turns = turns.flat_map(|key| self.context.in_turn(key));
-        let turns: BTreeMap<Uid, Turn> = turns.map(|it| (it.0.uid().clone(), it.0)).collect();
+        let sort_keys = std::iter::once(key).chain(workers);
+        let sort_keys = sort_keys.flat_map(|key| self.context.in_grant_order(key));
+        let sort_keys: BTreeMap<Uid, SortKey> =
+            sort_keys.map(|it| (it.0.uid().clone(), it.0)).collect();
         // A request that is being granted has left its queue, so it is sorted by rank alone.
-        let turn = |request: &Request| {
-            let turn = turns.get(&request.view().uid).cloned();
-            turn.unwrap_or_else(|| Turn::outside(request.rank()))
+        let sort_key = |request: &Request| {
+            let sort_key = sort_keys.get(&request.view().uid).cloned();
+            sort_key.unwrap_or_else(|| SortKey::unqueued(request.rank()))
         };
         let named_by = limit.named_by().iter();
-        let mut waiting: Vec<(bool, Turn, &Request)> = named_by
+        let mut waiting: Vec<(bool, SortKey, &Request)> = named_by
             .filter_map(|uid| self.requests.get(uid))
-            .filter(|it| !it.view().is_gate_open() && it.end_seen() == End::Live)
-            .map(|it| (!self.in_queue(it), turn(it), &**it))
+            .filter(|it| !it.view().is_gate_open() && it.termination() == End::Live)
+            .map(|it| (!self.in_queue(it), sort_key(it), &**it))
             .collect();
         waiting.sort_by(|left, right| (left.0, &left.1).cmp(&(right.0, &right.1)));
         let mut counted: BTreeMap<LimitKey, usize> = BTreeMap::new();
-        let waiters = waiting.into_iter().map(|(outside, _, request)| {
-            let (served_by, amount) = self.share(request, key);
-            let position = (!outside).then(|| {
+        let waiters = waiting.into_iter().map(|(is_unqueued, _, request)| {
+            let (served_by, amount) = self.resolve_mention(request, key);
+            let position = (!is_unqueued).then(|| {
                 let count = counted.entry(served_by.clone()).or_default();
                 *count = count.saturating_add(1);
                 *count
@@ -236,7 +239,7 @@ impl Ledger {
     }
 
     fn demand_of(&self, request: &Request) -> Vec<(LimitKey, Amount)> {
-        let shape = request.place().shape();
+        let shape = request.queue_state().shape();
         let shape = shape.and_then(|id| self.context.queues.shape(id));
         let demand = shape.into_iter().flat_map(|shape| &shape.demand);
         demand.map(|(key, amount)| (key.clone(), *amount)).collect()
@@ -261,29 +264,29 @@ impl Ledger {
     ///
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
-    pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<Told> {
+    pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<RequestStatus> {
         let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
         Some(match self.state_of(request) {
             RequestState::Waiting(cause) => {
                 let cause = cause.unwrap_or(Cause::Unsettled);
-                let (place, namespace) = (request.place(), &request.view().namespace);
+                let (state, namespace) = (request.queue_state(), &request.view().namespace);
                 let knows_all = cause.limit().is_none_or(knows_all);
                 let reserver = self.reserver(request, &cause).filter(|_| knows_all);
                 let message = self
                     .context
-                    .explain_among(place, namespace, &cause, knows_all, reserver);
-                Told::waiting(&cause, message)
+                    .explain_among(state, namespace, &cause, knows_all, reserver);
+                RequestStatus::waiting(&cause, message)
             }
-            RequestState::Granting => Told::under_way(
+            RequestState::Granting => RequestStatus::in_phase(
                 RequestPhase::Granting,
                 "slots are available and are being granted",
             ),
-            RequestState::Aborting => Told::under_way(
+            RequestState::Aborting => RequestStatus::in_phase(
                 RequestPhase::Aborting,
                 "the previous grant is being cancelled",
             ),
             RequestState::Held => {
-                Told::under_way(RequestPhase::Held, "the requested slots have been granted")
+                RequestStatus::in_phase(RequestPhase::Held, "the requested slots have been granted")
             }
         })
     }
@@ -292,9 +295,9 @@ impl Ledger {
     /// that blocks it.
     pub fn ahead(&self, uid: &Uid) -> Option<u32> {
         let request = self.requests.get(uid)?;
-        let (place, namespace) = (request.place(), &request.view().namespace);
-        let cause = self.context.why(place)?;
-        self.context.explain(place, namespace, &cause).ahead
+        let (state, namespace) = (request.queue_state(), &request.view().namespace);
+        let cause = self.context.wait_cause(state)?;
+        self.context.explain(state, namespace, &cause).ahead
     }
 
     /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
@@ -309,8 +312,8 @@ impl Ledger {
         let Cause::Reserved(key) = cause else {
             return None;
         };
-        let (turn, shape) = self.context.in_turn(key).next()?;
-        let first = self.requests.get(turn.uid())?.view();
+        let (sort_key, shape) = self.context.in_grant_order(key).next()?;
+        let first = self.requests.get(sort_key.uid())?.view();
         if first.uid == request.view().uid {
             return None;
         }
@@ -336,7 +339,7 @@ impl Ledger {
     /// Returns `true` if a missing limit or lock is probably a reference to an existing one with
     /// the wrong name, kind or namespace.
     pub fn is_mistaken(&self, missing: &LimitKey, namespace: &Name) -> bool {
-        self.context.meant(missing, namespace).is_some()
+        self.context.suggestion(missing, namespace).is_some()
     }
 
     /// Returns where a running holder that no limit lists will be counted. Such a holder bypassed
@@ -349,22 +352,24 @@ impl Ledger {
     /// Returns `true` if the request has a queue position, and can be granted as soon as capacity
     /// is available.
     fn in_queue(&self, request: &Request) -> bool {
-        match request.place() {
-            Place::Queued(id, _) => {
+        match request.queue_state() {
+            QueueState::Queued(id, _) => {
                 let shape = self.context.queues.shape(*id);
                 shape.is_some_and(|shape| !self.context.never_fits(shape))
             }
-            Place::Granting(_) => true,
-            Place::NotWaiting | Place::Unresolvable(_) | Place::Ineligible(..) => false,
+            QueueState::Granting(_) => true,
+            QueueState::NotWaiting | QueueState::Unresolvable(_) | QueueState::Ineligible(..) => {
+                false
+            }
         }
     }
 
     /// Returns the limit that a request's mention of `named` resolves to, and the amount.
-    fn share(&self, request: &Request, named: &LimitKey) -> (LimitKey, Option<Amount>) {
-        let taken = self.demand_of(request).into_iter().find(|(key, _)| {
+    fn resolve_mention(&self, request: &Request, named: &LimitKey) -> (LimitKey, Option<Amount>) {
+        let resolved = self.demand_of(request).into_iter().find(|(key, _)| {
             key == named || key.parent().is_some_and(|(family, _)| family == *named)
         });
-        if let Some((key, amount)) = taken {
+        if let Some((key, amount)) = resolved {
             return (key, Some(amount));
         }
         let Ask::Wants(wants) = &request.view().ask else {

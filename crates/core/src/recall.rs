@@ -15,16 +15,16 @@ use super::Ledger;
 use super::data::bounds::{RATE_PATIENCE, RECALL_PATIENCE, RECALLS_AT_ONCE};
 use super::data::{ClaimPhase, LimitKey, Name, Uid, Units};
 use super::limit::Limit;
-use super::queue::{Blocked, Choice, KeptClaim, Lack, Waits};
+use super::queue::{Blocked, PooledClaim, RecallChoice, RecallRequester, Shortfall};
 use super::timers::Timer;
 
 /// Units that blocked requests need, per limit or per namespace share of a limit.
-type Needed = BTreeMap<(LimitKey, Option<Name>), Units>;
+type ShortfallTotals = BTreeMap<(LimitKey, Option<Name>), Units>;
 
 impl Ledger {
     /// Updates the index of pooled claims after a claim was reconciled, and sends any recall that
     /// was chosen for it.
-    pub(super) fn note_kept(&mut self, uid: &Uid) {
+    pub(super) fn update_pooled(&mut self, uid: &Uid) {
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
             return;
@@ -43,27 +43,31 @@ impl Ledger {
             let Some(lease) = limit.and_then(|limit| limit.lease(uid)) else {
                 continue;
             };
-            let kept = granted.clone().find(|kept| kept.limit == *key);
-            let units = kept.map_or(lease.amount, |kept| kept.amount).units();
+            let granted_lease = granted
+                .clone()
+                .find(|granted_lease| granted_lease.limit == *key);
+            let units = granted_lease
+                .map_or(lease.amount, |granted_lease| granted_lease.amount)
+                .units();
             let each = units.checked_div(Units::from(reuse.copies));
-            let claim = KeptClaim {
-                program: reuse.program.clone(),
+            let claim = PooledClaim {
+                client: reuse.program.clone(),
                 namespace: view.namespace.clone(),
                 priority: view.priority,
-                each: each.unwrap_or(units),
+                units_per_copy: each.unwrap_or(units),
                 copies: reuse.copies,
                 allowed: reuse.allowed,
                 since: now,
-                asked: now,
-                is_leaving: claim.phase != ClaimPhase::Granted || claim.release,
+                recalled_at: now,
+                is_releasing: claim.phase != ClaimPhase::Granted || claim.release,
             };
-            if self.context.kept.note(key, uid, claim) {
+            if self.context.pooled.record(key, uid, claim) {
                 // Other requests may have been waiting since before this claim became recallable.
-                self.work.pass(key);
+                self.work_queue.pass(key);
             }
-            usable = usable.min(self.context.kept.usable(key, uid).unwrap_or(usable));
+            usable = usable.min(self.context.pooled.usable(key, uid).unwrap_or(usable));
         }
-        self.ask(uid, |request, context, actions| {
+        self.with_request(uid, |request, context, actions| {
             request.recall(usable, context, actions);
         });
     }
@@ -73,8 +77,8 @@ impl Ledger {
     /// If a client has several such claims, only one is recalled at first. The client then reads
     /// its limits and releases the others unprompted. Any that remain after a delay are recalled
     /// individually.
-    pub(super) fn ask_back(&mut self, uid: &Uid) {
-        self.note_kept(uid);
+    pub(super) fn recall_claim(&mut self, uid: &Uid) {
+        self.update_pooled(uid);
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
             return;
@@ -83,28 +87,32 @@ impl Ledger {
             return;
         };
         for key in request.held() {
-            if let Some(at) = self.context.kept.turn(key, uid, &reuse.program, now) {
-                return self.work.wake(at, Timer::Request(uid.clone()));
+            if let Some(at) = self
+                .context
+                .pooled
+                .stagger_recall(key, uid, &reuse.program, now)
+            {
+                return self.work_queue.wake(at, Timer::Request(uid.clone()));
             }
         }
         for key in request.held() {
-            self.context.kept.allow(key, uid, 0, now);
+            self.context.pooled.allow(key, uid, 0, now);
         }
     }
 
     /// Recalls slots after a pass over the queues of `limits`. `blocked` lists the requests blocked
     /// by insufficient capacity, in grant order.
     pub(super) fn recall(&mut self, limits: &BTreeSet<LimitKey>, blocked: &[Blocked]) {
-        if self.context.kept.is_empty() {
+        if self.context.pooled.is_empty() {
             return;
         }
-        let mut needed = Needed::new();
+        let mut needed = ShortfallTotals::new();
         for key in limits {
             let excess = self.context.limits.get(key).map_or(0, Limit::excess);
             if excess > 0 {
                 needed.insert((key.clone(), None), excess);
-                let limit_itself = Waits {
-                    program: None,
+                let limit_itself = RecallRequester {
+                    client: None,
                     outranked: None,
                     within: None,
                 };
@@ -124,7 +132,7 @@ impl Ledger {
     fn recall_for(
         &mut self,
         head: &Blocked,
-        needed: &mut Needed,
+        needed: &mut ShortfallTotals,
         highest: &mut BTreeMap<LimitKey, i32>,
     ) {
         let queues = &self.context.queues;
@@ -135,83 +143,87 @@ impl Ledger {
             return;
         };
         let priority = request.view().priority;
-        for lack in &head.lacking {
-            highest.entry(lack.limit.clone()).or_insert(priority);
+        for shortfall in &head.shortfalls {
+            highest.entry(shortfall.limit.clone()).or_insert(priority);
         }
-        let waits_for = |lack: &Lack| Waits {
-            program: shape.program.as_ref(),
-            outranked: (highest.get(&lack.limit) > Some(&priority)).then_some(priority),
-            within: lack.of_share.then_some(&shape.namespace),
+        let requester_for = |shortfall: &Shortfall| RecallRequester {
+            client: shape.client.as_ref(),
+            outranked: (highest.get(&shortfall.limit) > Some(&priority)).then_some(priority),
+            within: shortfall.of_share.then_some(&shape.namespace),
         };
         // A client that reuses claims gets slots for one acquisition at a time, which spreads slots
         // evenly.
-        let count = match shape.program {
+        let count = match shape.client {
             Some(_) => 1,
             None => queues.length(head.shape).min(RECALLS_AT_ONCE),
         };
         let count = Units::try_from(count).unwrap_or(1);
         let units = |key: &LimitKey| shape.demand.get(key).map_or(0, |amount| amount.units());
         // If any limit would stay full, slots recalled from the others would sit idle.
-        let is_in_reach = |lack: &Lack| {
-            let (key, waits) = (&lack.limit, waits_for(lack));
-            let reach = self.context.kept.within_reach(key, waits);
-            self.soon_free(key, waits).saturating_add(reach) >= units(key)
+        let is_recallable = |shortfall: &Shortfall| {
+            let (key, requester) = (&shortfall.limit, requester_for(shortfall));
+            let recallable = self.context.pooled.recallable_units(key, requester);
+            self.soon_free(key, requester).saturating_add(recallable) >= units(key)
         };
-        if !head.lacking.iter().all(is_in_reach) {
+        if !head.shortfalls.iter().all(is_recallable) {
             return;
         }
-        for lack in &head.lacking {
-            let key = &lack.limit;
-            let all = needed.entry((key.clone(), lack.of_share.then(|| shape.namespace.clone())));
+        for shortfall in &head.shortfalls {
+            let key = &shortfall.limit;
+            let all = needed.entry((
+                key.clone(),
+                shortfall.of_share.then(|| shape.namespace.clone()),
+            ));
             let all = all.or_default();
             *all = all.saturating_add(units(key).saturating_mul(count));
-            self.recall_units(key, *all, waits_for(lack));
+            self.recall_units(key, *all, requester_for(shortfall));
         }
     }
 
     /// Returns the units that are free for the requester or are about to be released.
-    fn soon_free(&self, key: &LimitKey, waits: Waits<'_>) -> Units {
+    fn soon_free(&self, key: &LimitKey, requester: RecallRequester<'_>) -> Units {
         let now = self.context.now.tick;
         let free = self.context.limits.get(key).map_or(0, |limit| {
             let free = limit.free(now);
-            waits.within.map_or(free, |it| limit.share_left(it))
+            requester.within.map_or(free, |it| limit.share_left(it))
         });
-        free.saturating_add(self.context.kept.coming(key, waits, now))
+        free.saturating_add(self.context.pooled.pending_units(key, requester, now))
     }
 
     /// Returns whether `needed` units are free, about to be released, or refilled soon.
     ///
     /// On a limit with decay, slots that a client releases must be refilled anyway.
-    fn is_soon_free(&self, key: &LimitKey, needed: Units, waits: Waits<'_>) -> bool {
+    fn is_soon_free(&self, key: &LimitKey, needed: Units, requester: RecallRequester<'_>) -> bool {
         let now = self.context.now.tick;
         let limit = self.context.limits.get(key);
-        let by_time = limit.filter(|_| waits.within.is_none());
-        let at = by_time.and_then(|limit| limit.free_at(needed));
-        self.soon_free(key, waits) >= needed || at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
+        let refilling = limit.filter(|_| requester.within.is_none());
+        let at = refilling.and_then(|limit| limit.free_at(needed));
+        self.soon_free(key, requester) >= needed
+            || at.is_some_and(|at| at <= now.after(RATE_PATIENCE))
     }
 
     /// Recalls claims until `needed` units of a limit are free or about to be released.
-    fn recall_units(&mut self, key: &LimitKey, needed: Units, waits: Waits<'_>) {
+    fn recall_units(&mut self, key: &LimitKey, needed: Units, requester: RecallRequester<'_>) {
         let now = self.context.now.tick;
-        while !self.is_soon_free(key, needed, waits) {
-            match self.context.kept.choose(key, waits, now) {
-                Choice::None => return,
-                Choice::NotBefore(at) => {
-                    self.work.wake(at, Timer::Level(key.clone()));
+        while !self.is_soon_free(key, needed, requester) {
+            match self.context.pooled.choose(key, requester, now) {
+                RecallChoice::None => return,
+                RecallChoice::NotBefore(at) => {
+                    self.work_queue.wake(at, Timer::Level(key.clone()));
                     return;
                 }
-                Choice::Claim(uid) => {
+                RecallChoice::Claim(uid) => {
                     let held = self.requests.get(&uid).map(|it| it.held().clone());
                     let mut held = held.unwrap_or_default();
                     // The claim has a lease on this limit, so `held` should already contain the
                     // key. Inserting it guarantees that the loop terminates.
                     held.insert(key.clone());
                     for key in &held {
-                        self.context.kept.recall(key, &uid, waits, now);
+                        self.context.pooled.recall(key, &uid, requester, now);
                     }
-                    self.work.request(&uid);
-                    let late = now.after(RECALL_PATIENCE);
-                    self.work.wake(late, Timer::Level(key.clone()));
+                    self.work_queue.request(&uid);
+                    let deadline = now.after(RECALL_PATIENCE);
+                    self.work_queue.wake(deadline, Timer::Level(key.clone()));
                 }
             }
         }

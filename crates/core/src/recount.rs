@@ -30,8 +30,8 @@ use super::data::bounds::{
     CHANGED_LIMITS_MAX, GONE_CLAIMS_MAX, RAISES_PER_SECOND, RECOUNT_LOOK_EVERY,
     RECOUNT_RAISES_IN_FLIGHT,
 };
-use super::data::{Ask, Attempt, LimitKey, Name, RequestView, Span, Tick, Uid, Wants};
-use super::limit::{Limit, Purpose, Recount};
+use super::data::{Ask, Attempt, LimitKey, Name, ParsedRequest, RequestView, Span, Tick, Uid};
+use super::limit::{Limit, RecountPhase, WritePurpose};
 use super::request::Request;
 use super::timers::Timer;
 
@@ -44,7 +44,7 @@ pub(super) struct Recounts {
     listing: Option<u64>,
     tickets: u64,
     list_failures: u32,
-    list_began: Tick,
+    list_started: Tick,
     /// The time until which the budget for lists is spent.
     list_spent: Tick,
     list_after: Tick,
@@ -53,25 +53,25 @@ pub(super) struct Recounts {
     /// Limits that have started their list but not finished their recount.
     counting: BTreeSet<LimitKey>,
     /// Limits whose next recount is delayed because the last one raised many attempts.
-    rests: BTreeMap<LimitKey, Tick>,
+    throttled_until: BTreeMap<LimitKey, Tick>,
     /// Requests whose attempts are being raised for a recount, by namespace.
     raising: BTreeMap<Name, BTreeSet<Uid>>,
     /// Limits with more attempts to raise than may be in flight, keyed by the namespace that
     /// reached its bound.
-    held_up: BTreeMap<Name, BTreeSet<LimitKey>>,
+    blocked: BTreeMap<Name, BTreeSet<LimitKey>>,
     /// The last list, or `None` if it cannot be reused because events may have been missed since.
-    last_list: Option<Listed>,
+    last_list: Option<CompletedList>,
     /// Limits that may have granted since the in-flight list started and have since been deleted or
     /// changed. `None` if events may have been missed.
     changed: Option<BTreeSet<LimitKey>>,
     /// Waiting claims that were deleted after the in-flight list started. The list may still
     /// include them.
-    gone: BTreeSet<Uid>,
+    deleted_claims: BTreeSet<Uid>,
 }
 
 /// A consistent list that has been processed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Listed {
+struct CompletedList {
     at: Tick,
     /// Limits that may have granted since the list started and have since been deleted or changed.
     changed: BTreeSet<LimitKey>,
@@ -80,7 +80,7 @@ struct Listed {
 impl Recounts {
     /// Records that this limit may have granted, and that its name may now refer to a different
     /// limit.
-    pub(super) fn note_change(&mut self, key: &LimitKey) {
+    pub(super) fn record_change(&mut self, key: &LimitKey) {
         let last = self.last_list.as_mut().map(|list| &mut list.changed);
         let mut is_full = false;
         for changed in last.into_iter().chain(&mut self.changed) {
@@ -88,83 +88,83 @@ impl Recounts {
             is_full |= changed.len() > CHANGED_LIMITS_MAX;
         }
         if is_full {
-            self.forget_list();
+            self.invalidate_list();
         }
     }
 
     /// Invalidates the last list because events may have been missed. Every new limit needs a list
     /// until the next one completes.
-    pub(super) fn forget_list(&mut self) {
+    pub(super) fn invalidate_list(&mut self) {
         self.last_list = None;
         self.changed = None;
-        self.gone.clear();
+        self.deleted_claims.clear();
     }
 
     /// Records that the watch delivered the deletion of a waiting claim.
-    pub(super) fn note_gone(&mut self, uid: &Uid) {
-        if self.listing.is_some() && self.gone.len() < GONE_CLAIMS_MAX {
-            self.gone.insert(uid.clone());
+    pub(super) fn on_waiting_claim_deleted(&mut self, uid: &Uid) {
+        if self.listing.is_some() && self.deleted_claims.len() < GONE_CLAIMS_MAX {
+            self.deleted_claims.insert(uid.clone());
         }
     }
 }
 
 /// Whether a new limit can reuse the last list.
-enum LastList {
+enum ListFreshness {
     /// The list is reusable. It was processed at this time, and only older requests matter.
-    Suffices(Tick),
+    Reusable(Tick),
     /// The list may become reusable once the watch delivers the limit, and with it all earlier
     /// events. Contains the deadline for that.
-    WaitsForWatch(Tick),
-    TooOld,
+    AwaitingWatch(Tick),
+    Stale,
 }
 
 impl Ledger {
     /// Advances the recount of a limit. Returns the purpose of its next write, or `None` if it must
     /// not be written yet.
-    pub(super) fn step_recount(&mut self, key: &LimitKey) -> Option<Purpose> {
+    pub(super) fn step_recount(&mut self, key: &LimitKey) -> Option<WritePurpose> {
         let Some(limit) = self.context.limits.get(key) else {
-            return Some(Purpose::Plain);
+            return Some(WritePurpose::Plain);
         };
         let is_family = limit.spec().is_none_or(|spec| spec.family.is_some());
-        if is_family || limit.is_disabled() || limit.set_aside().is_some() {
-            return Some(Purpose::Plain);
+        if is_family || limit.is_disabled() || limit.manual_quarantine().is_some() {
+            return Some(WritePurpose::Plain);
         }
         let is_raising = match limit.recount() {
-            Recount::Done | Recount::ListWanted => {
+            RecountPhase::Done | RecountPhase::ListWanted => {
                 self.recounts.counting.remove(key);
-                return Some(Purpose::Plain);
+                return Some(WritePurpose::Plain);
             }
-            Recount::Listing(_) => return Some(Purpose::Plain),
-            Recount::Needed => match self.last_list(key, limit) {
-                LastList::TooOld => return Some(Purpose::Floor),
-                LastList::WaitsForWatch(until) => {
-                    self.work.wake(until, Timer::Limit(key.clone()));
+            RecountPhase::Listing(_) => return Some(WritePurpose::Plain),
+            RecountPhase::Needed => match self.list_freshness(key, limit) {
+                ListFreshness::Stale => return Some(WritePurpose::Floor),
+                ListFreshness::AwaitingWatch(until) => {
+                    self.work_queue.wake(until, Timer::Limit(key.clone()));
                     return None;
                 }
-                LastList::Suffices(listed_at) => {
+                ListFreshness::Reusable(listed_at) => {
                     self.recounts.counting.insert(key.clone());
-                    self.begin_raising(key, Some(listed_at));
+                    self.start_raising(key, Some(listed_at));
                     true
                 }
             },
-            Recount::Listed => {
-                self.begin_raising(key, None);
+            RecountPhase::Listed => {
+                self.start_raising(key, None);
                 true
             }
-            Recount::Raising(_) => true,
-            Recount::Adopting => false,
+            RecountPhase::Raising(_) => true,
+            RecountPhase::Adopting => false,
         };
         if is_raising && !self.raise_attempts(key) {
-            return Some(Purpose::Plain);
+            return Some(WritePurpose::Plain);
         }
         Some(self.adopt_all(key))
     }
 
     /// Handles the applied write that recorded the token floor of a new limit.
-    pub(super) fn floor_written(&mut self, key: &LimitKey) {
+    pub(super) fn on_floor_written(&mut self, key: &LimitKey) {
         let limit = self.context.limits.get_mut(key);
-        if let Some(limit) = limit.filter(|limit| *limit.recount() == Recount::Needed) {
-            limit.set_recount(Recount::ListWanted);
+        if let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::Needed) {
+            limit.set_recount(RecountPhase::ListWanted);
             self.recounts.list_wanted.insert(key.clone());
         }
     }
@@ -173,12 +173,12 @@ impl Ledger {
     ///
     /// Each recount may patch every request waiting for the limit, and the limit's owner can
     /// trigger recounts at will.
-    fn rest_from_raising(&mut self, key: &LimitKey, raised: usize) {
+    fn throttle_raises(&mut self, key: &LimitKey, raised: usize) {
         let raised = u64::try_from(raised).unwrap_or(u64::MAX);
-        let pause = Span::seconds(raised / RAISES_PER_SECOND);
-        if pause > Span(0) {
-            let until = self.context.now.tick.after(pause);
-            self.recounts.rests.insert(key.clone(), until);
+        let delay = Span::seconds(raised / RAISES_PER_SECOND);
+        if delay > Span(0) {
+            let until = self.context.now.tick.after(delay);
+            self.recounts.throttled_until.insert(key.clone(), until);
         }
     }
 
@@ -187,11 +187,11 @@ impl Ledger {
     /// All listed requests have been reconciled, so the limit's index contains every request that
     /// names it. `listed_at` is set if the limit reuses an earlier list, in which case only
     /// requests from before that time matter.
-    fn begin_raising(&mut self, key: &LimitKey, listed_at: Option<Tick>) {
-        let waiting = self.to_be_raised(key, listed_at);
-        self.rest_from_raising(key, waiting.len());
+    fn start_raising(&mut self, key: &LimitKey, listed_at: Option<Tick>) {
+        let waiting = self.attempts_to_raise(key, listed_at);
+        self.throttle_raises(key, waiting.len());
         if let Some(limit) = self.context.limits.get_mut(key) {
-            limit.set_recount(Recount::Raising(waiting));
+            limit.set_recount(RecountPhase::Raising(waiting));
         }
     }
 
@@ -207,25 +207,26 @@ impl Ledger {
 
     /// Returns the waiting requests, with their attempts, that may have a grant in flight from a
     /// previous incarnation.
-    fn to_be_raised(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
-        let former = self.context.limits.get(key).and_then(Limit::former);
-        let former = former.filter(|former| former.narrow);
+    fn attempts_to_raise(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
+        let tombstone = self.context.limits.get(key).and_then(Limit::tombstone);
+        let tombstone = tombstone.filter(|tombstone| tombstone.is_exhaustive);
         let mut waiting = BTreeMap::new();
         for (uid, request) in self.named_by(key) {
             let view = request.view();
             let (Some(attempt), Ask::Wants(wants)) = (view.attempt, &view.ask) else {
                 continue;
             };
-            let may_go = request.is_waiting()
+            let is_grantable = request.is_waiting()
                 && attempt != Attempt::TimedOut
                 && self.context.serves(key, &view.namespace);
-            if !may_go || !names(view, wants, key) {
+            if !is_grantable || !names_limit(view, wants, key) {
                 continue;
             }
             let is_older = listed_at.is_none_or(|at| request.first_seen() <= at);
-            let told = former
-                .is_none_or(|former| former.holders.get(uid).is_some_and(|it| *it >= attempt));
-            if wants.ignore_missing || is_older && told {
+            let maybe_granted = tombstone.is_none_or(|tombstone| {
+                tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
+            });
+            if wants.ignore_missing || is_older && maybe_granted {
                 waiting.insert(uid.clone(), attempt);
             }
         }
@@ -240,27 +241,27 @@ impl Ledger {
     /// grant the request until the raise succeeds.
     fn raise_attempts(&mut self, key: &LimitKey) -> bool {
         let limit = self.context.limits.get_mut(key);
-        let recount = limit.map(|limit| limit.set_recount(Recount::Adopting));
-        let Some(Recount::Raising(mut left)) = recount else {
+        let recount = limit.map(|limit| limit.set_recount(RecountPhase::Adopting));
+        let Some(RecountPhase::Raising(mut remaining)) = recount else {
             return true;
         };
         // Only requests that are still waiting with the listed attempt need a raise.
-        left.retain(|uid, listed| {
+        remaining.retain(|uid, listed| {
             let request = self.requests.get(uid);
             request.is_some_and(|it| it.is_waiting() && it.view().attempt == Some(*listed))
         });
-        let mut waits = false;
-        for uid in left.keys() {
-            waits |= self.wait_for_raise(key, uid);
+        let mut must_wait = false;
+        for uid in remaining.keys() {
+            must_wait |= self.wait_for_raise(key, uid);
         }
-        if waits {
+        if must_wait {
             if let Some(limit) = self.context.limits.get_mut(key) {
-                limit.set_recount(Recount::Raising(left));
+                limit.set_recount(RecountPhase::Raising(remaining));
             }
-            let again = self.context.now.tick.after(RECOUNT_LOOK_EVERY);
-            self.work.wake(again, Timer::Limit(key.clone()));
+            let next_check = self.context.now.tick.after(RECOUNT_LOOK_EVERY);
+            self.work_queue.wake(next_check, Timer::Limit(key.clone()));
         }
-        !waits
+        !must_wait
     }
 
     /// Starts raising a request's attempt if its namespace's concurrency bound allows it. Returns
@@ -270,23 +271,23 @@ impl Ledger {
         let Some(request) = self.requests.get(uid) else {
             return false;
         };
-        if let Some(fails) = request.abort_fails(now) {
+        if let Some(fails) = request.is_abort_stuck(now) {
             return !fails;
         }
         let namespace = request.view().namespace.clone();
         let raising = self.recounts.raising.entry(namespace.clone()).or_default();
         if raising.len() < RECOUNT_RAISES_IN_FLIGHT {
             raising.insert(uid.clone());
-            self.ask(uid, Request::stop_for_recount);
+            self.with_request(uid, Request::stop_for_recount);
             return true;
         }
-        let held_up = self.recounts.held_up.entry(namespace).or_default();
-        held_up.insert(key.clone());
+        let blocked = self.recounts.blocked.entry(namespace).or_default();
+        blocked.insert(key.clone());
         // If every in-flight raise is failing, there is no point in waiting for the namespace's
         // other requests.
         let fails = |other: &Uid| {
             let request = self.requests.get(other);
-            request.and_then(|it| it.abort_fails(now)) == Some(true)
+            request.and_then(|it| it.is_abort_stuck(now)) == Some(true)
         };
         !raising.iter().all(fails)
     }
@@ -295,7 +296,7 @@ impl Ledger {
     ///
     /// A recount with many more attempts to raise resumes only when half of the in-flight raises
     /// have finished, because each step scans all of its attempts.
-    pub(super) fn free_recount(&mut self, uid: &Uid) {
+    pub(super) fn unblock_recounts(&mut self, uid: &Uid) {
         let recounts = &mut self.recounts;
         if recounts.counting.is_empty() && recounts.raising.is_empty() {
             return;
@@ -306,33 +307,33 @@ impl Ledger {
         let namespace = &request.view().namespace;
         if let Some(raising) = recounts.raising.get_mut(namespace) {
             raising.remove(uid);
-            let left = raising.len();
+            let remaining = raising.len();
             if raising.is_empty() {
                 recounts.raising.remove(namespace);
             }
-            let free = RECOUNT_RAISES_IN_FLIGHT.saturating_sub(left);
-            if free >= left
-                && let Some(held_up) = recounts.held_up.get_mut(namespace)
+            let free = RECOUNT_RAISES_IN_FLIGHT.saturating_sub(remaining);
+            if free >= remaining
+                && let Some(blocked) = recounts.blocked.get_mut(namespace)
             {
-                for key in std::iter::from_fn(|| held_up.pop_first()).take(free) {
-                    self.work.write(&key);
+                for key in std::iter::from_fn(|| blocked.pop_first()).take(free) {
+                    self.work_queue.write(&key);
                 }
-                if held_up.is_empty() {
-                    recounts.held_up.remove(namespace);
+                if blocked.is_empty() {
+                    recounts.blocked.remove(namespace);
                 }
             }
         }
-        let held_up = recounts.held_up.get(namespace);
-        let is_held_up = |key: &LimitKey| held_up.is_some_and(|keys| keys.contains(key));
-        let named = request.named().iter();
-        for key in named.filter(|key| recounts.counting.contains(*key) && !is_held_up(key)) {
-            self.work.write(key);
+        let blocked = recounts.blocked.get(namespace);
+        let is_blocked = |key: &LimitKey| blocked.is_some_and(|keys| keys.contains(key));
+        let named = request.referenced().iter();
+        for key in named.filter(|key| recounts.counting.contains(*key) && !is_blocked(key)) {
+            self.work_queue.write(key);
         }
     }
 
     /// Queues a lease for every running holder that names the limit. Writing these leases completes
     /// the recount.
-    fn adopt_all(&mut self, key: &LimitKey) -> Purpose {
+    fn adopt_all(&mut self, key: &LimitKey) -> WritePurpose {
         let mut running = 0_usize;
         let mut uncounted = Vec::new();
         for (uid, request) in self.named_by(key) {
@@ -347,18 +348,18 @@ impl Ledger {
             }
         }
         for (uid, new) in uncounted {
-            self.take(&uid, key, new);
+            self.queue_lease(&uid, key, new);
         }
         let limit = self.context.limits.get_mut(key);
-        if limit.is_none_or(|limit| limit.refuse_running(running)) {
-            return Purpose::Plain;
+        if limit.is_none_or(|limit| limit.check_too_many_running(running)) {
+            return WritePurpose::Plain;
         }
-        Purpose::CountRunning
+        WritePurpose::CountRunning
     }
 }
 
 /// Returns `true` if the request names this limit, directly or as a worker of a family.
-fn names(view: &RequestView, wants: &Wants, key: &LimitKey) -> bool {
+fn names_limit(view: &RequestView, wants: &ParsedRequest, key: &LimitKey) -> bool {
     let family = key.parent();
     wants.mentions.iter().any(|mention| {
         mention.limit == *key

@@ -63,14 +63,14 @@ pub fn write_child(
     version: Version,
     fresh_uid: impl FnOnce() -> Uid,
 ) -> ChildOutcome {
-    let doubtful = |why: &str| ChildOutcome::Doubtful(why.to_owned());
+    let rejected = |message: &str| ChildOutcome::Doubtful(message.to_owned());
     let owner = |family: FamilyRef| Owner {
         uid: family.uid,
         generation: family.generation,
         units: Some(family.units),
     };
     match (write, object) {
-        (ChildWrite::Create { .. }, Some(_)) => doubtful("the object already exists"),
+        (ChildWrite::Create { .. }, Some(_)) => rejected("the object already exists"),
         (
             ChildWrite::Create {
                 limit,
@@ -114,7 +114,7 @@ pub fn write_child(
             *object = None;
             ChildOutcome::Deleted
         }
-        _ => doubtful("the object has been modified"),
+        _ => rejected("the object has been modified"),
     }
 }
 
@@ -176,7 +176,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
         return false;
     };
     let attempt = view.attempt;
-    let waits = |from: Attempt| claim.phase == ClaimPhase::Pending && attempt == Some(from);
+    let is_pending = |from: Attempt| claim.phase == ClaimPhase::Pending && attempt == Some(from);
     match action {
         ClaimAction::Grant {
             attempt,
@@ -185,7 +185,7 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             comes_back,
             copies,
             ..
-        } if waits(attempt) => {
+        } if is_pending(attempt) => {
             claim.phase = ClaimPhase::Granted;
             if let Some(reuse) = &mut claim.reuse {
                 reuse.comes_back = comes_back;
@@ -197,15 +197,15 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
                 leases: leases.into(),
             });
         }
-        ClaimAction::Explain { attempt, .. } if waits(attempt) => {
+        ClaimAction::Explain { attempt, .. } if is_pending(attempt) => {
             claim.explained = true;
             return true;
         }
-        ClaimAction::RaiseAttempt { from, to } if waits(from) => {
+        ClaimAction::RaiseAttempt { from, to } if is_pending(from) => {
             view.attempt = Some(to);
             return true;
         }
-        ClaimAction::Refuse { from, phase, .. } if waits(from) => {
+        ClaimAction::Refuse { from, phase, .. } if is_pending(from) => {
             claim.phase = phase;
             view.attempt = Some(Attempt::TimedOut);
         }
@@ -226,9 +226,10 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             claim.phase = ClaimPhase::Revoked;
             claim.expired = matches!(reason, RevokeReason::Expired | RevokeReason::PodEnded);
         }
-        ClaimAction::Finish { from, attempt: of }
-            if claim.phase == from && attempt == Some(of) && claim.release =>
-        {
+        ClaimAction::Finish {
+            from,
+            attempt: expected,
+        } if claim.phase == from && attempt == Some(expected) && claim.release => {
             claim.phase = ClaimPhase::Released;
         }
         ClaimAction::Grant { .. }

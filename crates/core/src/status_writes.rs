@@ -7,17 +7,17 @@ use super::timers::Timer;
 
 impl Ledger {
     /// Reconciles a limit, starting a live read, a recount step or a write as needed.
-    pub(super) fn write_if_needed(&mut self, key: &LimitKey) {
+    pub(super) fn reconcile_limit(&mut self, key: &LimitKey) {
         let now = self.context.now.tick;
         let Some(limit) = self.context.limits.get_mut(key) else {
             return;
         };
         if let Some(at) = limit.no_write_before(now) {
-            self.work.wake(at, Timer::Limit(key.clone()));
+            self.work_queue.wake(at, Timer::Limit(key.clone()));
             return;
         }
-        if limit.begin_read() {
-            self.work.effect(Effect::ReadLimit(key.clone()));
+        if limit.start_read() {
+            self.work_queue.effect(Effect::ReadLimit(key.clone()));
         }
         if !limit.is_free_to_write() {
             return;
@@ -27,9 +27,9 @@ impl Ledger {
         if is_writable {
             self.write(key);
         } else {
-            self.say_why_not_written(key);
+            self.write_conditions_only(key);
         }
-        self.keep_workers(key);
+        self.reconcile_workers(key);
     }
 
     /// Writes the next status of a limit if it differs from the current one.
@@ -37,7 +37,7 @@ impl Ledger {
         let Some(purpose) = self.step_recount(key) else {
             return;
         };
-        let workers = self.workers_of(key);
+        let workers = self.desired_workers(key);
         let context = WriteContext {
             now: self.context.now,
             latest: self.context.latest,
@@ -59,29 +59,29 @@ impl Ledger {
         if !next.dropped.is_empty() {
             // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass
             // itself.
-            self.work.pass(key);
+            self.work_queue.pass(key);
         }
-        self.work.requests(next.dropped);
-        if next.wants_turn {
-            let turn = self.turns.next(self.context.now.tick);
-            limit.set_turn(turn);
-            self.work.wake(turn, Timer::Limit(key.clone()));
+        self.work_queue.requests(next.dropped);
+        if next.needs_pacing {
+            let paced_at = self.write_pacer.schedule_cosmetic(self.context.now.tick);
+            limit.set_paced_write(paced_at);
+            self.work_queue.wake(paced_at, Timer::Limit(key.clone()));
         }
         for at in next.wakes {
-            self.work.wake(at, Timer::Limit(key.clone()));
+            self.work_queue.wake(at, Timer::Limit(key.clone()));
         }
         if let Some(write) = next.write {
             self.writes = self.writes.saturating_add(1);
-            self.work.effect(Effect::WriteStatus(write));
+            self.work_queue.effect(Effect::WriteStatus(write));
         }
     }
 
     /// Writes only the conditions of a status that must not be replaced, so that users can see why.
-    fn say_why_not_written(&mut self, key: &LimitKey) {
+    fn write_conditions_only(&mut self, key: &LimitKey) {
         let now = self.context.now.server;
         let limit = self.context.limits.get_mut(key);
-        if let Some(words) = limit.and_then(|limit| limit.words(now)) {
-            self.work.effect(Effect::DescribeLimit(words));
+        if let Some(conditions) = limit.and_then(|limit| limit.conditions_write(now)) {
+            self.work_queue.effect(Effect::DescribeLimit(conditions));
         }
     }
 }

@@ -15,14 +15,14 @@ use super::data::{Epoch, LimitKey, LimitState, Name, Uid};
 
 /// This process's leadership term, and the terms observed from other leaders.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Term {
+pub(super) struct Leadership {
     /// The current epoch, or `None` for a follower.
     epoch: Option<Epoch>,
     /// The lowest epoch that may overwrite every status observed so far.
     needed: Epoch,
 }
 
-impl Default for Term {
+impl Default for Leadership {
     fn default() -> Self {
         Self {
             epoch: None,
@@ -31,7 +31,7 @@ impl Default for Term {
     }
 }
 
-impl Term {
+impl Leadership {
     /// Returns the lowest epoch that no leader can have reached.
     pub(super) fn horizon(&self) -> Epoch {
         let known = self.needed.max(self.epoch.unwrap_or_default());
@@ -39,7 +39,7 @@ impl Term {
     }
 
     /// Records the epoch of a status. The caller must have checked that it is plausible.
-    fn note(&mut self, status: &LimitState, process: &Name) {
+    fn observe(&mut self, status: &LimitState, process: &Name) {
         let (epoch, leader) = (status.epoch, status.leader.as_ref());
         let ours = epoch == Epoch(0) || leader == Some(process);
         let needed = Epoch(epoch.0.saturating_add(u64::from(!ours)));
@@ -50,35 +50,37 @@ impl Term {
 impl Ledger {
     /// Returns the epoch of the current leadership term, or `None` for a follower.
     pub fn epoch(&self) -> Option<Epoch> {
-        self.term.epoch
+        self.leadership.epoch
     }
 
     /// Returns the lowest epoch in which this process may overwrite every status it has observed.
     pub fn epoch_needed(&self) -> Epoch {
-        self.term.needed
+        self.leadership.needed
     }
 
     /// Returns `true` if this process was made leader and has observed no evidence of a later
     /// leader.
     pub fn leads(&self) -> bool {
-        self.term.epoch >= Some(self.term.needed)
+        self.leadership.epoch >= Some(self.leadership.needed)
     }
 
     /// Starts a leadership term, or raises the epoch of the current one.
-    pub(super) fn lead(&mut self, epoch: Epoch) {
-        if self.term.epoch >= Some(epoch) {
+    pub(super) fn become_leader(&mut self, epoch: Epoch) {
+        if self.leadership.epoch >= Some(epoch) {
             return;
         }
         // Another controller may have been the leader in the meantime.
-        self.recounts.forget_list();
-        let begins = self.term.epoch.is_none();
-        self.term.epoch = Some(epoch);
-        self.believe_more_epochs();
-        if !begins {
+        self.recounts.invalidate_list();
+        let is_new_term = self.leadership.epoch.is_none();
+        self.leadership.epoch = Some(epoch);
+        self.recheck_epochs();
+        if !is_new_term {
             return;
         }
-        self.context.vacant.begin(self.context.now);
-        self.work.forget_timers();
+        self.context
+            .replacement_credits
+            .on_term_start(self.context.now);
+        self.work_queue.clear_timers();
         let all: Vec<Uid> = self.requests.keys().cloned().collect();
         for uid in &all {
             if self
@@ -86,46 +88,46 @@ impl Ledger {
                 .get(uid)
                 .is_some_and(|it| !it.view().is_gate_open())
             {
-                self.notice_soon(uid);
+                self.schedule_wait_event(uid);
             }
         }
-        self.tell_quarantines();
-        self.work.requests(all);
+        self.emit_quarantines();
+        self.work_queue.requests(all);
         for key in self.context.limits.keys() {
-            self.work.limit(key);
+            self.work_queue.limit(key);
         }
     }
 
     /// Records the epoch in a limit's status, unless it is implausible.
-    pub(super) fn note_epoch(&mut self, key: &LimitKey) {
+    pub(super) fn observe_epoch(&mut self, key: &LimitKey) {
         let limit = self.context.limits.get(key);
-        let possible = limit.filter(|limit| !limit.is_epoch_absurd());
-        if let Some(status) = possible.and_then(|limit| limit.status()) {
-            self.term.note(status, &self.options.process);
+        let plausible = limit.filter(|limit| !limit.is_epoch_implausible());
+        if let Some(status) = plausible.and_then(|limit| limit.status()) {
+            self.leadership.observe(status, &self.options.process);
         }
     }
 
     /// Rechecks implausible epochs, since raising our own epoch also raises the horizon.
-    fn believe_more_epochs(&mut self) {
+    fn recheck_epochs(&mut self) {
         let all = self.context.limits.iter();
-        let absurd = all.filter(|(_, limit)| limit.is_epoch_absurd());
-        let absurd: Vec<LimitKey> = absurd.map(|(key, _)| key.clone()).collect();
-        for key in absurd {
-            let horizon = self.term.horizon();
+        let implausible = all.filter(|(_, limit)| limit.is_epoch_implausible());
+        let implausible: Vec<LimitKey> = implausible.map(|(key, _)| key.clone()).collect();
+        for key in implausible {
+            let horizon = self.leadership.horizon();
             if let Some(limit) = self.context.limits.get_mut(&key) {
-                limit.judge_epoch(horizon);
+                limit.validate_epoch(horizon);
             }
-            self.note_epoch(&key);
-            self.work.limit(&key);
-            self.look_at_requests_of(&key);
+            self.observe_epoch(&key);
+            self.work_queue.limit(&key);
+            self.enqueue_requests_of(&key);
         }
     }
 
     /// Drains the work queue as a follower, only dropping finished requests that no status names.
     /// This bounds a follower's memory by the objects that exist.
-    pub(super) fn follow(&mut self) {
-        for uid in self.work.drop_all() {
-            if self.requests.get(&uid).is_some_and(|it| it.is_over()) {
+    pub(super) fn drain_as_follower(&mut self) {
+        for uid in self.work_queue.drop_all() {
+            if self.requests.get(&uid).is_some_and(|it| it.can_forget()) {
                 self.forget(&uid);
             }
         }

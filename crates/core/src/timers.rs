@@ -20,7 +20,7 @@ pub(super) enum Timer {
     /// can be recalled.
     Level(LimitKey),
     /// Report why a request is waiting, if needed.
-    Notice(Uid),
+    WaitEvent(Uid),
     /// Emit summaries of suppressed events.
     Summary,
     /// Start a list that was delayed or has failed.
@@ -32,14 +32,14 @@ pub(super) enum Timer {
 pub(super) struct Timers {
     due: BTreeSet<(Tick, Timer)>,
     /// The deadlines of each request's timers.
-    of_requests: BTreeMap<Uid, Vec<Tick>>,
+    by_request: BTreeMap<Uid, Vec<Tick>>,
 }
 
 impl Timer {
     /// Returns the request that this timer belongs to, if any.
     fn request(&self) -> Option<&Uid> {
         match self {
-            Self::Request(uid) | Self::Notice(uid) => Some(uid),
+            Self::Request(uid) | Self::WaitEvent(uid) => Some(uid),
             Self::Limit(_) | Self::Level(_) | Self::Summary | Self::Listing => None,
         }
     }
@@ -51,7 +51,7 @@ impl Timers {
         if self.due.insert((at, timer))
             && let Some(uid) = request
         {
-            self.of_requests.entry(uid).or_default().push(at);
+            self.by_request.entry(uid).or_default().push(at);
         }
     }
 
@@ -65,23 +65,23 @@ impl Timers {
         }
         let (at, timer) = self.due.pop_first()?;
         if let Some(uid) = timer.request()
-            && let Some(ticks) = self.of_requests.get_mut(uid)
+            && let Some(ticks) = self.by_request.get_mut(uid)
         {
-            if let Some(place) = ticks.iter().position(|tick| *tick == at) {
-                ticks.swap_remove(place);
+            if let Some(index) = ticks.iter().position(|tick| *tick == at) {
+                ticks.swap_remove(index);
             }
             if ticks.is_empty() {
-                self.of_requests.remove(uid);
+                self.by_request.remove(uid);
             }
         }
         Some(timer)
     }
 
     /// Removes the timers of this request.
-    pub(super) fn forget(&mut self, uid: &Uid) {
-        for at in self.of_requests.remove(uid).unwrap_or_default() {
+    pub(super) fn cancel_request(&mut self, uid: &Uid) {
+        for at in self.by_request.remove(uid).unwrap_or_default() {
             self.due.remove(&(at, Timer::Request(uid.clone())));
-            self.due.remove(&(at, Timer::Notice(uid.clone())));
+            self.due.remove(&(at, Timer::WaitEvent(uid.clone())));
         }
     }
 }
@@ -92,16 +92,19 @@ mod tests {
 
     #[test]
     fn timers_of_a_forgotten_request_go_with_it_and_all_others_stay() {
-        let (gone, stays) = (Uid::from("gone"), Uid::from("stays"));
+        let (removed, retained) = (Uid::from("gone"), Uid::from("stays"));
         let mut timers = Timers::default();
-        timers.set(Tick(1), Timer::Request(gone.clone()));
-        timers.set(Tick(2), Timer::Request(gone.clone()));
-        timers.set(Tick(2), Timer::Notice(gone.clone()));
-        timers.set(Tick(3), Timer::Request(stays.clone()));
+        timers.set(Tick(1), Timer::Request(removed.clone()));
+        timers.set(Tick(2), Timer::Request(removed.clone()));
+        timers.set(Tick(2), Timer::WaitEvent(removed.clone()));
+        timers.set(Tick(3), Timer::Request(retained.clone()));
         timers.set(Tick(4), Timer::Summary);
-        assert_eq!(timers.pop_due(Tick(1)), Some(Timer::Request(gone.clone())));
-        timers.forget(&gone);
-        assert_eq!(timers.pop_due(Tick(9)), Some(Timer::Request(stays)));
+        assert_eq!(
+            timers.pop_due(Tick(1)),
+            Some(Timer::Request(removed.clone()))
+        );
+        timers.cancel_request(&removed);
+        assert_eq!(timers.pop_due(Tick(9)), Some(Timer::Request(retained)));
         assert_eq!(timers.pop_due(Tick(9)), Some(Timer::Summary));
         assert_eq!(timers, Timers::default());
     }

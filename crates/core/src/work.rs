@@ -11,7 +11,7 @@ use super::timers::{Timer, Timers};
 
 /// The ledger's pending work.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Work {
+pub(super) struct WorkQueue {
     /// Requests to reconcile.
     requests: BTreeSet<Uid>,
     /// Limits that may be able to grant another request.
@@ -22,7 +22,7 @@ pub(super) struct Work {
     effects: VecDeque<Effect>,
 }
 
-impl Work {
+impl WorkQueue {
     pub(super) fn request(&mut self, uid: &Uid) {
         if !self.requests.contains(uid) {
             self.requests.insert(uid.clone());
@@ -41,12 +41,12 @@ impl Work {
 
     /// Enqueues a limit for a queue pass, because a request may have become grantable.
     pub(super) fn pass(&mut self, key: &LimitKey) {
-        note(&mut self.passes, key);
+        insert_key(&mut self.passes, key);
     }
 
     /// Enqueues a limit that may need a write or a live read.
     pub(super) fn write(&mut self, key: &LimitKey) {
-        note(&mut self.limits, key);
+        insert_key(&mut self.limits, key);
     }
 
     pub(super) fn wake(&mut self, at: Tick, timer: Timer) {
@@ -58,12 +58,12 @@ impl Work {
     }
 
     /// Drops the timers of this request.
-    pub(super) fn forget(&mut self, uid: &Uid) {
-        self.timers.forget(uid);
+    pub(super) fn cancel_timers(&mut self, uid: &Uid) {
+        self.timers.cancel_request(uid);
     }
 
     /// Drops all timers at the start of a leadership term, which sets them again.
-    pub(super) fn forget_timers(&mut self) {
+    pub(super) fn clear_timers(&mut self) {
         self.timers = Timers::default();
     }
 
@@ -96,7 +96,7 @@ impl Work {
         self.timers.next()
     }
 
-    pub(super) fn due(&mut self, now: Tick) -> Option<Timer> {
+    pub(super) fn pop_due(&mut self, now: Tick) -> Option<Timer> {
         self.timers.pop_due(now)
     }
 
@@ -113,7 +113,7 @@ impl Work {
 }
 
 /// Inserts a key, avoiding the clone in the common case that it is already present.
-fn note(keys: &mut BTreeSet<LimitKey>, key: &LimitKey) {
+fn insert_key(keys: &mut BTreeSet<LimitKey>, key: &LimitKey) {
     if !keys.contains(key) {
         keys.insert(key.clone());
     }

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use nix::unistd::setsid;
 use tokio::sync::oneshot;
 
-use super::line::Line;
-use super::parent::{Parent, own_start, terminate};
+use super::line::KeeperMessage;
+use super::parent::{Parent, own_start_time, terminate};
 use super::programs::Programs;
-use super::watcher::{Notice, Watcher};
-use super::{Acquired, Arguments, OnLoss, purpose};
+use super::watcher::{Watcher, WatcherMessage};
+use super::{Acquired, Arguments, OnLoss, default_holder};
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output;
@@ -28,9 +28,9 @@ use crate::client::Loss;
 /// Name of the hidden subcommand that runs a keeper.
 pub(in crate::cli) const NAME: &str = "keeper";
 /// How often the keeper polls the parent and its programs.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the keeper checks why the request is still waiting.
-const SAY_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs the keeper. Messages for `sluice acquire` are written to stdout.
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
@@ -39,16 +39,16 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let Some(parent) = Parent::of(arguments.parent) else {
         return Ok(exit::USAGE);
     };
-    let dismissed = listen();
-    let warn = |warning: &str| drop(told(&Line::Warning(warning.to_owned())));
-    let backend = match Backend::open(&arguments.how.scope, None, warn).await {
+    let confirmation = read_confirmation();
+    let warn = |warning: &str| drop(send(&KeeperMessage::Warning(warning.to_owned())));
+    let backend = match Backend::open(&arguments.options.scope, None, warn).await {
         Ok(backend) => backend,
-        Err(error) => return failed(&error),
+        Err(error) => return send_error(&error),
     };
     // Must follow reading the kubeconfig, which may be an inherited descriptor:
     // `KUBECONFIG=<(...)`.
-    descriptors::let_go();
-    let code = keep(arguments, &parent, &backend, dismissed).await;
+    descriptors::close_inherited();
+    let code = keep(arguments, &parent, &backend, confirmation).await;
     backend.close().await;
     code
 }
@@ -57,27 +57,27 @@ async fn keep(
     arguments: Arguments,
     parent: &Parent,
     backend: &Backend,
-    mut dismissed: oneshot::Receiver<bool>,
+    mut confirmation: oneshot::Receiver<bool>,
 ) -> Result<u8, CliError> {
     let (pid, on_loss) = (arguments.parent, arguments.on_loss);
     let held = tokio::select! {
         held = acquire(arguments, backend) => held,
-        _ = &mut dismissed => return Ok(exit::FAILED),
-        () = end(parent) => return Ok(exit::FAILED),
+        _ = &mut confirmation => return Ok(exit::FAILED),
+        () = wait_for_exit(parent) => return Ok(exit::FAILED),
     };
     let held = match held {
         Ok(held) => held,
-        Err(error) => return failed(&error),
+        Err(error) => return send_error(&error),
     };
     let lease = held.slots.lease().map(|(_, lease)| lease);
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
     let watcher = (on_loss == OnLoss::Term)
-        .then(|| Watcher::start(pid, &Notice::Held(held.deadlines(), Vec::new())));
-    let granted = Line::Granted(acquired(&held, backend));
+        .then(|| Watcher::start(pid, &WatcherMessage::Held(held.deadlines(), Vec::new())));
+    let granted = KeeperMessage::Granted(acquired(&held, backend));
     // Once the grant is reported the script may start programs, so its exit alone no longer
     // releases the slots.
-    if told(&granted).is_err() || dismissed.await != Ok(true) {
-        return give_back(held).await;
+    if send(&granted).is_err() || confirmation.await != Ok(true) {
+        return release(held).await;
     }
     hold(held, parent, programs, watcher).await
 }
@@ -94,24 +94,24 @@ async fn hold(
         tokio::select! {
             loss = &mut lost => {
                 let is_released = loss == Loss::ReleasedByAnother;
-                let notice = if is_released { Notice::Done } else { Notice::Lost };
-                let told = watcher.is_none_or(|it| it.and_then(|mut it| it.say(&notice)).is_ok());
+                let message = if is_released { WatcherMessage::Done } else { WatcherMessage::Lost };
+                let is_notified = watcher.is_none_or(|it| it.and_then(|mut it| it.send(&message)).is_ok());
                 let running = programs.running();
-                while !told && !is_released && !terminate(Some(parent), own_start(), &running) {
-                    tokio::time::sleep(LOOK_EVERY).await;
+                while !is_notified && !is_released && !terminate(Some(parent), own_start_time(), &running) {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 return Ok(exit::LOST);
             }
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         programs.poll();
-        if programs.have_exited() && !parent.lives() {
-            return give_back(held).await;
+        if programs.have_exited() && !parent.is_running() {
+            return release(held).await;
         }
         if let Some(it) = &mut watcher {
-            let notice = Notice::Held(held.deadlines(), programs.running());
-            if !it.as_mut().is_ok_and(|it| it.say(&notice).is_ok()) {
-                *it = Watcher::start(parent.pid().as_raw(), &notice);
+            let message = WatcherMessage::Held(held.deadlines(), programs.running());
+            if !it.as_mut().is_ok_and(|it| it.send(&message).is_ok()) {
+                *it = Watcher::start(parent.pid().as_raw(), &message);
             }
         }
     }
@@ -119,22 +119,26 @@ async fn hold(
 
 /// Waits for the grant, reporting why the request is still waiting.
 async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliError> {
-    let ask = arguments.asked.ask(&purpose(arguments.parent))?;
+    let request = arguments
+        .request
+        .validate(&default_holder(arguments.parent))?;
     let since = Instant::now();
-    let mut said = String::new();
-    let mut acquired = std::pin::pin!(backend.acquire(&ask));
-    let mut pause = Duration::from_secs(1);
+    let mut last_reason = String::new();
+    let mut acquired = std::pin::pin!(backend.acquire(&request));
+    let mut delay = Duration::from_secs(1);
     loop {
         tokio::select! {
             biased;
             held = &mut acquired => return held,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
         }
-        pause = SAY_EVERY;
-        let reason = backend.obstacles(&ask, since.elapsed(), Detail::Full).await;
-        if reason != said {
-            let _ = told(&Line::Waiting(reason.clone()));
-            said = reason;
+        delay = PROGRESS_INTERVAL;
+        let reason = backend
+            .explain_wait(&request, since.elapsed(), Detail::Full)
+            .await;
+        if reason != last_reason {
+            let _ = send(&KeeperMessage::Waiting(reason.clone()));
+            last_reason = reason;
         }
     }
 }
@@ -149,40 +153,42 @@ fn acquired(held: &Held, backend: &Backend) -> Acquired {
     }
 }
 
-async fn give_back(held: Held) -> Result<u8, CliError> {
+async fn release(held: Held) -> Result<u8, CliError> {
     // If the release fails, the slots are freed when the lease expires.
     let _ = held.release().await;
     Ok(0)
 }
 
 /// Waits for the parent to exit.
-async fn end(parent: &Parent) {
-    while parent.lives() {
-        tokio::time::sleep(LOOK_EVERY).await;
+async fn wait_for_exit(parent: &Parent) {
+    while parent.is_running() {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn failed(error: &CliError) -> Result<u8, CliError> {
-    told(&Line::Failed {
+fn send_error(error: &CliError) -> Result<u8, CliError> {
+    send(&KeeperMessage::Failed {
         code: error.code(),
         message: error.to_string(),
     })
 }
 
-fn told(line: &Line) -> Result<u8, CliError> {
+fn send(message: &KeeperMessage) -> Result<u8, CliError> {
     let mut out = io::stdout().lock();
-    let told = out.write_all(&words::line(line)).and_then(|()| out.flush());
-    told.map(|()| 0).map_err(output::unwritten)
+    let written = out
+        .write_all(&words::encode(message))
+        .and_then(|()| out.flush());
+    written.map(|()| 0).map_err(output::stdout_error)
 }
 
 /// Reads the confirmation from stdin. Yields `true` for `keep` and `false` on EOF.
-fn listen() -> oneshot::Receiver<bool> {
-    let (heard, hear) = oneshot::channel();
+fn read_confirmation() -> oneshot::Receiver<bool> {
+    let (sender, receiver) = oneshot::channel();
     std::thread::spawn(move || {
-        let mut word = [0_u8; 4];
-        let keep = io::stdin().read_exact(&mut word).is_ok() && word == *b"keep";
+        let mut buffer = [0_u8; 4];
+        let keep = io::stdin().read_exact(&mut buffer).is_ok() && buffer == *b"keep";
         // The receiver may have been dropped.
-        let _ = heard.send(keep);
+        let _ = sender.send(keep);
     });
-    hear
+    receiver
 }

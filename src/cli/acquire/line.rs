@@ -7,7 +7,7 @@ use super::Acquired;
 /// A keeper message, encoded as one line of JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Line {
+pub(super) enum KeeperMessage {
     /// The reason the request is still waiting.
     Waiting(String),
     /// A warning about an option that was not fully applied.
@@ -26,7 +26,7 @@ pub(super) enum Line {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::run::words::{line, messages};
+    use crate::cli::run::words::{encode, messages};
 
     #[test]
     fn messages_of_a_keeper_are_read_as_they_were_sent() {
@@ -37,16 +37,16 @@ mod tests {
             lock_tokens: String::new(),
             keeper: 7,
         };
-        let failed = Line::Failed {
+        let failed = KeeperMessage::Failed {
             code: 124,
             message: "late\nand long".to_owned(),
         };
-        let said = [
-            Line::Waiting("no free slots".to_owned()),
-            Line::Granted(acquired),
+        let expected = [
+            KeeperMessage::Waiting("no free slots".to_owned()),
+            KeeperMessage::Granted(acquired),
             failed,
         ];
-        let sent: Vec<u8> = said.iter().flat_map(line).collect();
-        assert!(messages::<Line>(sent.as_slice()).eq(said));
+        let sent: Vec<u8> = expected.iter().flat_map(encode).collect();
+        assert!(messages::<KeeperMessage>(sent.as_slice()).eq(expected));
     }
 }

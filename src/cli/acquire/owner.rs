@@ -23,8 +23,8 @@ pub(super) fn caller() -> String {
         .map(|it| it.into_vec())
         .collect();
     // Skip wrappers such as `timeout`, whose command line ends with ours.
-    let mut above = processes::above().into_iter();
-    let caller = above.find(|it| !arguments(*it).ends_with(&own));
+    let mut ancestors = processes::ancestors().into_iter();
+    let caller = ancestors.find(|it| !arguments(*it).ends_with(&own));
     caller.and_then(script_of).unwrap_or_default()
 }
 
@@ -37,10 +37,10 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         let keepers = script_of(pid).map(|it| processes::with_variable(VARIABLE, &it));
         keepers.into_iter().flatten().any(|it| !inherits(it))
     };
-    let mut has_heir = false;
-    for ancestor in processes::above() {
+    let mut has_inheritor = false;
+    for ancestor in processes::ancestors() {
         if is_owner(ancestor) {
-            return has_heir;
+            return has_inheritor;
         }
         if !inherits(ancestor) {
             return false;
@@ -51,7 +51,7 @@ pub(in crate::cli) fn is_inherited(claim: &str) -> bool {
         }
         // A wrapper or cleanup script that received the name as an argument acts on behalf of its
         // caller.
-        has_heir |= !arguments.iter().any(|it| it.ends_with(claim.as_bytes()));
+        has_inheritor |= !arguments.iter().any(|it| it.ends_with(claim.as_bytes()));
     }
     false
 }

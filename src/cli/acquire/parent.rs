@@ -14,7 +14,7 @@ use crate::cli::run::signals::{handles, ignores};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Parent {
     pid: Pid,
-    started: Option<u64>,
+    start_time: Option<u64>,
 }
 
 impl Parent {
@@ -24,29 +24,29 @@ impl Parent {
         let process = Self {
             pid,
             // On other platforms, every call to `is_running` would spawn `ps`.
-            started: platform::is_linux().then(|| started(pid)).flatten(),
+            start_time: platform::is_linux().then(|| start_time(pid)).flatten(),
         };
-        process.lives().then_some(process)
+        process.is_running().then_some(process)
     }
 
     /// Returns `true` if the process is still running.
-    pub(super) fn lives(&self) -> bool {
-        let there = !matches!(kill(self.pid, None), Err(Errno::ESRCH));
+    pub(super) fn is_running(&self) -> bool {
+        let exists = !matches!(kill(self.pid, None), Err(Errno::ESRCH));
         // `start_time` returns `None` for a zombie, so it counts as exited.
-        there && (self.started.is_none() || started(self.pid) == self.started)
+        exists && (self.start_time.is_none() || start_time(self.pid) == self.start_time)
     }
 
     /// Returns `true` for PID 1 of a host, as opposed to a container. It cannot hold slots, because
     /// signalling it would affect the whole machine.
-    pub(super) fn is_machine(&self) -> bool {
+    pub(super) fn is_host_init(&self) -> bool {
         let second = std::fs::read_to_string("/proc/2/comm");
         let is_kernel = second.is_ok_and(|it| it.trim() == "kthreadd");
         self.pid.as_raw() == 1 && (is_kernel || !cfg!(target_os = "linux"))
     }
 
     /// Returns `true` if the process runs as another user and cannot be signalled.
-    pub(super) fn is_beyond_reach(&self) -> bool {
-        !processes::beyond_reach(&[self.pid]).is_empty()
+    pub(super) fn is_unsignallable(&self) -> bool {
+        !processes::unsignallable(&[self.pid]).is_empty()
     }
 
     /// Returns the process ID.
@@ -56,13 +56,13 @@ impl Parent {
 
     /// Returns the script's descendants within its session. An interactive shell (one that ignores
     /// SIGTERM) also has unrelated jobs, so only those started after the keeper are included.
-    fn runs(&self, is_interactive: bool, since: u64) -> Vec<Pid> {
-        let mut runs = descendants(self.pid);
+    fn programs(&self, is_interactive: bool, since: u64) -> Vec<Pid> {
+        let mut programs = descendants(self.pid);
         // `ps` has one-second resolution, and a script usually starts its first program in the same
         // second as the keeper.
         let is_newer = |start| start > since || start == since && !platform::is_linux();
-        runs.retain(|it| !is_interactive || started(*it).is_some_and(is_newer));
-        runs
+        programs.retain(|it| !is_interactive || start_time(*it).is_some_and(is_newer));
+        programs
     }
 }
 
@@ -80,19 +80,19 @@ pub(super) fn terminate(script: Option<&Parent>, since: u64, tracked: &[Identity
         programs.extend(descendants(program.pid()));
     }
     let mut is_dropped = false;
-    if let Some(script) = script.filter(|it| it.lives()) {
+    if let Some(script) = script.filter(|it| it.is_running()) {
         let ignores = ignores(script.pid, Signal::SIGTERM);
         is_dropped = ignores == Some(false)
             && script.pid.as_raw() == 1
             && handles(script.pid, Signal::SIGTERM) == Some(false);
         // Without `/proc`, assume that the shell is interactive.
-        programs.extend(script.runs(ignores.unwrap_or(true), since));
+        programs.extend(script.programs(ignores.unwrap_or(true), since));
         let _ = kill(script.pid, Signal::SIGTERM);
     }
     // Many programs treat a second SIGTERM as a request to abort their cleanup.
     programs.sort();
     programs.dedup();
-    processes::ask(&programs);
+    processes::terminate(&programs);
     !is_dropped || !programs.is_empty()
 }
 
@@ -105,13 +105,13 @@ fn descendants(pid: Pid) -> Vec<Pid> {
 }
 
 /// Returns the start time of the current process.
-pub(super) fn own_start() -> u64 {
-    started(Pid::this()).unwrap_or(u64::MAX)
+pub(super) fn own_start_time() -> u64 {
+    start_time(Pid::this()).unwrap_or(u64::MAX)
 }
 
 /// Returns the start time of a process, or `None` if it is unreadable or the process is a zombie.
-fn started(pid: Pid) -> Option<u64> {
-    let process = Process::of(pid).filter(|it| !it.has_ended());
+fn start_time(pid: Pid) -> Option<u64> {
+    let process = Process::of(pid).filter(|it| !it.has_exited());
     process?.started
 }
 
@@ -122,21 +122,21 @@ mod tests {
     #[test]
     fn a_process_lives_until_it_has_ended() {
         let own = i32::try_from(std::process::id()).unwrap();
-        assert!(Parent::of(own).unwrap().lives());
+        assert!(Parent::of(own).unwrap().is_running());
         let mut child = std::process::Command::new("sleep")
             .arg("60")
             .spawn()
             .unwrap();
         let parent = Parent::of(i32::try_from(child.id()).unwrap()).unwrap();
-        assert!(parent.lives() && !parent.is_machine());
+        assert!(parent.is_running() && !parent.is_host_init());
         assert!(terminate(Some(&parent), 0, &[]));
         child.wait().unwrap();
-        assert!(!parent.lives());
+        assert!(!parent.is_running());
         // The same ID with a different start time is a different process.
         let other = Parent {
-            started: Some(1),
+            start_time: Some(1),
             ..Parent::of(own).unwrap()
         };
-        assert!(!other.lives() || !cfg!(target_os = "linux"));
+        assert!(!other.is_running() || !cfg!(target_os = "linux"));
     }
 }

@@ -35,9 +35,9 @@ impl Programs {
         let session = getsid(Some(script)).ok();
         let table = session.map(processes::in_session).unwrap_or_default();
         // A subshell that called `sluice acquire` predates the grant, but does the work.
-        let above = processes::above();
-        let depth = above.iter().position(|it| *it == script).unwrap_or(0);
-        let callers: Vec<Pid> = above.into_iter().take(depth).chain([script]).collect();
+        let ancestors = processes::ancestors();
+        let depth = ancestors.iter().position(|it| *it == script).unwrap_or(0);
+        let callers: Vec<Pid> = ancestors.into_iter().take(depth).chain([script]).collect();
         let running = table.iter().filter(|it| callers.contains(&it.pid));
         Self {
             script,
@@ -84,8 +84,8 @@ impl Programs {
             }
         }
         let roots: Vec<Pid> = self.running.iter().map(|it| it.pid()).collect();
-        let below = processes::below(&table, &roots);
-        let started = new.iter().filter(|it| below.contains(&it.pid));
+        let descendants = processes::descendants_of(&table, &roots);
+        let started = new.iter().filter(|it| descendants.contains(&it.pid));
         self.running.extend(started.map(Process::identity));
         self.seen = present;
     }

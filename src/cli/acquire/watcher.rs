@@ -12,23 +12,23 @@ use std::time::Duration;
 use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
-use super::parent::{Parent, own_start, terminate};
+use super::parent::{Parent, own_start_time, terminate};
 use crate::cli::run::clock::{self, Moment};
-use crate::cli::run::deadlines::{Deadlines, Due, Watch};
-use crate::cli::run::guardian::itself;
+use crate::cli::run::deadlines::{DeadlineAction, DeadlineTracker, Deadlines};
+use crate::cli::run::guardian::current_exe_command;
 use crate::cli::run::processes::Identity;
 use crate::cli::run::words::{self, messages};
 
 /// Name of the hidden subcommand that runs a watcher.
 pub(in crate::cli) const NAME: &str = "watcher";
 /// Capacity of the channel for keeper messages.
-const WORDS_MAX: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 /// Delay before resending SIGTERM if no process could receive it.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of the watcher subcommand.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Watched {
+pub(in crate::cli) struct WatcherArgs {
     /// Process that holds the slots.
     parent: i32,
     /// Start time of the keeper.
@@ -37,7 +37,7 @@ pub(in crate::cli) struct Watched {
 
 /// A message from the keeper to its watcher.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Notice {
+pub(super) enum WatcherMessage {
     /// The current deadlines and the script's running programs.
     Held(Deadlines, Vec<Identity>),
     /// The slots were lost.
@@ -55,11 +55,11 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// Spawns a watcher and sends it the first message.
-    pub(super) fn start(parent: i32, held: &Notice) -> io::Result<Self> {
-        let mut child = itself()
+    pub(super) fn start(parent: i32, held: &WatcherMessage) -> io::Result<Self> {
+        let mut child = current_exe_command()
             .arg0("slots-watcher")
             .arg(NAME)
-            .args([parent.to_string(), own_start().to_string()])
+            .args([parent.to_string(), own_start_time().to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -67,13 +67,13 @@ impl Watcher {
         let input = child.stdin.take();
         let input = input.ok_or_else(|| io::Error::other("stdin is not piped"))?;
         let mut watcher = Self { child, input };
-        watcher.say(held)?;
+        watcher.send(held)?;
         Ok(watcher)
     }
 
     /// Sends a message to the watcher. Fails if the watcher has exited.
-    pub(super) fn say(&mut self, notice: &Notice) -> io::Result<()> {
-        self.input.write_all(&words::line(notice))
+    pub(super) fn send(&mut self, message: &WatcherMessage) -> io::Result<()> {
+        self.input.write_all(&words::encode(message))
     }
 }
 
@@ -81,7 +81,7 @@ impl Drop for Watcher {
     fn drop(&mut self) {
         // After a clean shutdown of the keeper, the watcher is no longer needed.
         if !std::thread::panicking() {
-            let _ = self.say(&Notice::Done);
+            let _ = self.send(&WatcherMessage::Done);
         }
         // Reap the watcher if it has already exited.
         let _ = self.child.try_wait();
@@ -89,34 +89,38 @@ impl Drop for Watcher {
 }
 
 /// Runs the watcher.
-pub(in crate::cli) fn run(watched: &Watched) -> u8 {
+pub(in crate::cli) fn run(arguments: &WatcherArgs) -> u8 {
     // A separate session shields the watcher from signals sent to the keeper's process group.
     let _ = setsid();
     // The script may already be gone while its programs are still running.
-    let parent = Parent::of(watched.parent);
+    let parent = Parent::of(arguments.parent);
     let mut programs = Vec::new();
-    let (heard, words) = sync_channel(WORDS_MAX);
-    std::thread::spawn(move || messages(io::stdin()).try_for_each(|it| heard.send(it)));
+    let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
+    std::thread::spawn(move || messages(io::stdin()).try_for_each(|it| sender.send(it)));
     let never = Moment(u64::MAX);
-    let mut watch = Watch::new(Deadlines {
+    let mut tracker = DeadlineTracker::new(Deadlines {
         term_at: never,
         kill_at: never,
     });
     loop {
-        let rest = watch.rest(clock::now()).max(Duration::from_millis(1));
-        match words.recv_timeout(rest) {
-            Ok(Notice::Held(deadlines, running)) => {
-                watch.renewed(deadlines);
+        let timeout = tracker
+            .next_timeout(clock::now())
+            .max(Duration::from_millis(1));
+        match receiver.recv_timeout(timeout) {
+            Ok(WatcherMessage::Held(deadlines, running)) => {
+                tracker.on_renewal(deadlines);
                 programs = running;
             }
-            Ok(Notice::Done) => return 0,
+            Ok(WatcherMessage::Done) => return 0,
             // Without a keeper, the lease is no longer renewed.
-            Ok(Notice::Lost) | Err(RecvTimeoutError::Disconnected) => watch.lost(clock::now()),
+            Ok(WatcherMessage::Lost) | Err(RecvTimeoutError::Disconnected) => {
+                tracker.on_loss(clock::now())
+            }
             Err(RecvTimeoutError::Timeout) => {}
         }
-        if watch.due(clock::now()) != Due::Wait {
-            while !terminate(parent.as_ref(), watched.since, &programs) {
-                std::thread::sleep(ASK_EVERY);
+        if tracker.due(clock::now()) != DeadlineAction::Wait {
+            while !terminate(parent.as_ref(), arguments.since, &programs) {
+                std::thread::sleep(RETRY_INTERVAL);
             }
             return 0;
         }

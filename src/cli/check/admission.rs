@@ -6,9 +6,9 @@ use kube::Error;
 use kube::api::{Api, PostParams};
 use serde_json::json;
 
-use super::before::{NEWER, OLDER};
+use super::before::{LEGACY_MANIFEST, MANIFEST};
 use super::release::Release;
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 use crate::api::names;
 use crate::cli::refusal;
 
@@ -16,55 +16,66 @@ use crate::cli::refusal;
 pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
 
 /// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
-pub(super) async fn all(site: &Site, release: Option<&Release>) -> [Finding; 2] {
+pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> [Finding; 2] {
     let served = release.map(Release::namespaces).unwrap_or_default();
     let namespace = served.first().map_or("default", String::as_str);
-    let by = release.map_or("", Release::gatekeeper);
+    let mechanism = release.map_or("", Release::gate_mechanism);
     let port = release.and_then(Release::webhook_port);
     [
-        judge_gates(namespace, by, port, create(site, namespace, "gpu").await),
-        judge_guards(create(site, namespace, "not a key").await),
+        evaluate_gates(
+            namespace,
+            mechanism,
+            port,
+            create_dry_run(context, namespace, "gpu").await,
+        ),
+        evaluate_guards(create_dry_run(context, namespace, "not a key").await),
     ]
 }
 
 /// Creates a pod in dry-run mode. The pod meets the `restricted` Pod Security Standard and sets the
 /// resource requests and limits that quotas require.
-async fn create(asked: &Site, namespace: &str, slots: &str) -> Result<Pod, Error> {
-    let few = json!({"cpu": "1m", "memory": "1Mi"});
+async fn create_dry_run(
+    context: &CheckContext,
+    namespace: &str,
+    slots: &str,
+) -> Result<Pod, Error> {
+    let resources = json!({"cpu": "1m", "memory": "1Mi"});
     let pod = json!({
         "metadata": {"generateName": "sluice-check-", "annotations": {(names::SLOTS): slots}},
         "spec": {
             "automountServiceAccountToken": false,
             "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
             "containers": [{
-                "name": "none", "image": "none", "resources": {"requests": few, "limits": few},
+                "name": "none", "image": "none", "resources": {"requests": resources, "limits": resources},
                 "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
             }],
         },
     });
     let pod: Pod = serde_json::from_value(pod).map_err(Error::SerdeError)?;
-    let dry = PostParams {
+    let params = PostParams {
         dry_run: true,
         ..PostParams::default()
     };
-    let pods: Api<Pod> = Api::namespaced(asked.client.clone(), namespace);
-    pods.create(&dry, &pod).await
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
+    pods.create(&params, &pod).await
 }
 
-fn judge_gates(
+fn evaluate_gates(
     namespace: &str,
-    by: &str,
+    mechanism: &str,
     port: Option<u16>,
-    answer: Result<Pod, Error>,
+    response: Result<Pod, Error>,
 ) -> Finding {
     let check = "admission";
     let install = format!(
-        "install the chart with admission.policy=auto; without Helm, apply {NEWER}, or {OLDER} before Kubernetes 1.36"
+        "install the chart with admission.policy=auto; without Helm, apply {MANIFEST}, or {LEGACY_MANIFEST} before Kubernetes 1.36"
     );
-    match answer {
+    match response {
         Ok(pod) if is_gated(&pod) => Finding::ok(
             check,
-            format!("pods that request slots are gated{by} (dry run in namespace {namespace})"),
+            format!(
+                "pods that request slots are gated{mechanism} (dry run in namespace {namespace})"
+            ),
         ),
         Ok(_) => Finding::failed(
             check,
@@ -88,13 +99,13 @@ fn judge_gates(
             let found = "nothing adds the scheduling gate, so pods that do not set it themselves are denied";
             Finding::failed(check, found, install)
         }
-        Err(error) => Finding::unanswered(check, &error),
+        Err(error) => Finding::from_error(check, &error),
     }
 }
 
-fn judge_guards(answer: Result<Pod, Error>) -> Finding {
+fn evaluate_guards(response: Result<Pod, Error>) -> Finding {
     let check = "guards";
-    match answer {
+    match response {
         Ok(_) => Finding::failed(
             check,
             "malformed requests are not denied, and users with permission to edit pods can take slots",
@@ -105,8 +116,8 @@ fn judge_guards(answer: Result<Pod, Error>) -> Finding {
         }
         // The `admission` check already reports this error as a failure.
         Err(error) => Finding {
-            result: super::Verdict::Unknown,
-            ..Finding::ok(check, refusal::said(&error))
+            result: super::CheckStatus::Unknown,
+            ..Finding::ok(check, refusal::describe(&error))
         },
     }
 }
@@ -132,10 +143,10 @@ fn is_gated(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Verdict;
+    use super::super::CheckStatus;
     use super::*;
 
-    fn refused(message: &str) -> Result<Pod, Error> {
+    fn forbidden(message: &str) -> Result<Pod, Error> {
         let status = json!({"code": 403, "message": message, "reason": "Forbidden"});
         Err(Error::Api(serde_json::from_value(status).unwrap()))
     }
@@ -154,8 +165,11 @@ mod tests {
             ("sluice-request", "the label sluice.dev/managed is missing"),
             ("site-rules", "schedulingGates are not allowed"),
         ] {
-            let finding = judge_gates("default", "", None, denied(policy, cause));
-            assert_eq!((finding.result, finding.remedy), (Verdict::Failed, None));
+            let finding = evaluate_gates("default", "", None, denied(policy, cause));
+            assert_eq!(
+                (finding.result, finding.remedy),
+                (CheckStatus::Failed, None)
+            );
             assert!(finding.found.ends_with(cause), "{}", finding.found);
         }
     }
@@ -169,32 +183,40 @@ mod tests {
     #[test]
     fn each_answer_of_the_server_leads_to_its_verdict() {
         let webhook = "Internal error occurred: failed calling webhook \"gate.sluice.dev\"";
-        for (answer, result, remedy) in [
-            (pod("sluice.dev/managed"), Verdict::Ok, ""),
-            (pod("app"), Verdict::Failed, "admission.policy=auto"),
-            (Ok(Pod::default()), Verdict::Failed, "admission.policy=auto"),
-            (refused(webhook), Verdict::Failed, "port 9443"),
-            (refused(webhook), Verdict::Failed, "controller.hostNetwork"),
+        for (response, result, remedy) in [
+            (pod("sluice.dev/managed"), CheckStatus::Ok, ""),
+            (pod("app"), CheckStatus::Failed, "admission.policy=auto"),
+            (
+                Ok(Pod::default()),
+                CheckStatus::Failed,
+                "admission.policy=auto",
+            ),
+            (forbidden(webhook), CheckStatus::Failed, "port 9443"),
+            (
+                forbidden(webhook),
+                CheckStatus::Failed,
+                "controller.hostNetwork",
+            ),
             (
                 denied("ops-sluice-request", "… schedulingGates: …"),
-                Verdict::Failed,
+                CheckStatus::Failed,
                 "=auto",
             ),
-            (refused("pods is forbidden"), Verdict::Unknown, ""),
+            (forbidden("pods is forbidden"), CheckStatus::Unknown, ""),
         ] {
-            let finding = judge_gates("default", "", Some(9443), answer);
+            let finding = evaluate_gates("default", "", Some(9443), response);
             assert_eq!(finding.result, result, "{finding:?}");
             assert!(finding.remedy.unwrap_or_default().contains(remedy));
         }
-        for (answer, result) in [
+        for (response, result) in [
             (
-                refused("ValidatingAdmissionPolicy 'sluice-request' …"),
-                Verdict::Ok,
+                forbidden("ValidatingAdmissionPolicy 'sluice-request' …"),
+                CheckStatus::Ok,
             ),
-            (Ok(Pod::default()), Verdict::Failed),
-            (refused("pods is forbidden"), Verdict::Unknown),
+            (Ok(Pod::default()), CheckStatus::Failed),
+            (forbidden("pods is forbidden"), CheckStatus::Unknown),
         ] {
-            assert_eq!(judge_guards(answer).result, result);
+            assert_eq!(evaluate_guards(response).result, result);
         }
     }
 }

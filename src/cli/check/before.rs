@@ -7,21 +7,21 @@ use kube::{Client, Error};
 
 use super::admission::WEBHOOK_VALUES;
 use super::rights::attributes;
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 use crate::cli::error::{CliError, failed};
 
 /// The minimum supported Kubernetes version, as (major, minor).
-const OLDEST: (u32, u32) = (1, 33);
+const MIN_VERSION: (u32, u32) = (1, 33);
 /// The API group of admission policies and webhooks.
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
 /// The manifest to apply without Helm if the cluster serves v1 mutating admission policies.
-pub(super) const NEWER: &str = "install.yaml";
+pub(super) const MANIFEST: &str = "install.yaml";
 /// The manifest to apply without Helm on older clusters.
-pub(super) const OLDER: &str = "install-before-1.36.yaml";
+pub(super) const LEGACY_MANIFEST: &str = "install-before-1.36.yaml";
 
 /// The chart's cluster-scoped resources, as (group, resource).
-const FOR_THE_CLUSTER: [(&str, &str); 6] = [
+const CLUSTER_RESOURCES: [(&str, &str); 6] = [
     ("apiextensions.k8s.io", "customresourcedefinitions"),
     ("rbac.authorization.k8s.io", "clusterroles"),
     ("rbac.authorization.k8s.io", "clusterrolebindings"),
@@ -30,7 +30,7 @@ const FOR_THE_CLUSTER: [(&str, &str); 6] = [
     (ADMISSION, "validatingadmissionpolicybindings"),
 ];
 /// The chart's namespaced resources, as (group, resource).
-const IN_ITS_NAMESPACE: [(&str, &str); 5] = [
+const NAMESPACED_RESOURCES: [(&str, &str); 5] = [
     ("apps", "deployments"),
     ("", "serviceaccounts"),
     ("", "services"),
@@ -40,56 +40,66 @@ const IN_ITS_NAMESPACE: [(&str, &str); 5] = [
 
 /// The mechanism that adds the scheduling gate to pods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Gatekeeper {
+enum GateMechanism {
     Policies(&'static str),
     Webhook,
 }
 
 /// Checks the server version. A failed request is fatal, since every other check needs the server.
-pub(super) async fn server(asked: &Site) -> Result<Finding, CliError> {
-    let version = asked.client.apiserver_version().await;
+pub(super) async fn server(context: &CheckContext) -> Result<Finding, CliError> {
+    let version = context.client.apiserver_version().await;
     let version = version.map_err(|source| failed("failed to get the server version", source))?;
-    let (major, minor) = (number(&version.major), number(&version.minor));
+    let (major, minor) = (
+        leading_number(&version.major),
+        leading_number(&version.minor),
+    );
     let found = format!("Kubernetes {}", version.git_version);
-    if (major, minor) >= OLDEST {
+    if (major, minor) >= MIN_VERSION {
         return Ok(Finding::ok("server", found));
     }
-    let (major, minor) = OLDEST;
+    let (major, minor) = MIN_VERSION;
     let remedy = format!("Sluice requires {major}.{minor} or newer; upgrade the cluster");
     Ok(Finding::failed("server", found, remedy))
 }
 
 /// Parses the leading digits of a version component. Some vendors report `34+`.
-fn number(text: &str) -> u32 {
+fn leading_number(text: &str) -> u32 {
     let end = text.find(|it: char| !it.is_ascii_digit());
     let digits = text.get(..end.unwrap_or(text.len()));
     digits.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
 /// Runs the remaining preflight checks for an installation into `namespace`.
-pub(super) async fn all(asked: &Site, namespace: &str) -> Vec<Finding> {
-    let gatekeeper = gatekeeper(&asked.client).await;
-    let shown = match &gatekeeper {
-        Ok(Gatekeeper::Policies(version)) => Finding::ok(
+pub(super) async fn all(context: &CheckContext, namespace: &str) -> Vec<Finding> {
+    let gate_mechanism = gate_mechanism(&context.client).await;
+    let admission = match &gate_mechanism {
+        Ok(GateMechanism::Policies(version)) => Finding::ok(
             "admission",
             format!(
                 "pods will be gated by mutating admission policies ({version}); without Helm, apply {}",
-                if *version == "v1" { NEWER } else { OLDER }
+                if *version == "v1" {
+                    MANIFEST
+                } else {
+                    LEGACY_MANIFEST
+                }
             ),
         ),
-        Ok(Gatekeeper::Webhook) => Finding::ok(
+        Ok(GateMechanism::Webhook) => Finding::ok(
             "admission",
             format!(
-                "pods will be gated by a webhook in the controller, because this server does not support mutating admission policies; API servers must be able to reach port 10250 of the controller's pods ({WEBHOOK_VALUES}); without Helm, apply {OLDER}"
+                "pods will be gated by a webhook in the controller, because this server does not support mutating admission policies; API servers must be able to reach port 10250 of the controller's pods ({WEBHOOK_VALUES}); without Helm, apply {LEGACY_MANIFEST}"
             ),
         ),
-        Err(error) => Finding::unanswered("admission", error),
+        Err(error) => Finding::from_error("admission", error),
     };
-    vec![shown, rights(asked, gatekeeper.ok(), namespace).await]
+    vec![
+        admission,
+        check_permissions(context, gate_mechanism.ok(), namespace).await,
+    ]
 }
 
 /// Detects the gate mechanism, using the same rule as the chart's `admission.policy: auto`.
-async fn gatekeeper(client: &Client) -> Result<Gatekeeper, Error> {
+async fn gate_mechanism(client: &Client) -> Result<GateMechanism, Error> {
     for version in ["v1", "v1beta1"] {
         let group = format!("{ADMISSION}/{version}");
         match client.list_api_group_resources(&group).await {
@@ -97,34 +107,40 @@ async fn gatekeeper(client: &Client) -> Result<Gatekeeper, Error> {
             listed => {
                 let mut kinds = listed?.resources.into_iter().map(|it| it.kind);
                 if kinds.any(|it| it == "MutatingAdmissionPolicy") {
-                    return Ok(Gatekeeper::Policies(version));
+                    return Ok(GateMechanism::Policies(version));
                 }
             }
         }
     }
-    Ok(Gatekeeper::Webhook)
+    Ok(GateMechanism::Webhook)
 }
 
 /// Checks that the user has permission to create the chart's resources.
-async fn rights(asked: &Site, gatekeeper: Option<Gatekeeper>, namespace: &str) -> Finding {
-    let gates: &[&str] = match gatekeeper {
-        Some(Gatekeeper::Policies(_)) => &[
+async fn check_permissions(
+    context: &CheckContext,
+    gate_mechanism: Option<GateMechanism>,
+    namespace: &str,
+) -> Finding {
+    let gates: &[&str] = match gate_mechanism {
+        Some(GateMechanism::Policies(_)) => &[
             "mutatingadmissionpolicies",
             "mutatingadmissionpolicybindings",
         ],
-        Some(Gatekeeper::Webhook) => &["mutatingwebhookconfigurations"],
+        Some(GateMechanism::Webhook) => &["mutatingwebhookconfigurations"],
         None => &[],
     };
     let gates = gates.iter().map(|&resource| (ADMISSION, resource));
-    let cluster = FOR_THE_CLUSTER.into_iter().chain(gates);
+    let cluster = CLUSTER_RESOURCES.into_iter().chain(gates);
     let cluster = cluster.map(|it| (it, None));
-    let own = IN_ITS_NAMESPACE.into_iter().map(|it| (it, Some(namespace)));
+    let namespaced = NAMESPACED_RESOURCES
+        .into_iter()
+        .map(|it| (it, Some(namespace)));
     let mut missing = Vec::new();
-    for ((group, resource), namespace) in cluster.chain(own) {
-        match may_create(&asked.client, group, resource, namespace).await {
+    for ((group, resource), namespace) in cluster.chain(namespaced) {
+        match can_create(&context.client, group, resource, namespace).await {
             Ok(true) => {}
             Ok(false) => missing.push(resource),
-            Err(error) => return Finding::unanswered("rights", &error),
+            Err(error) => return Finding::from_error("rights", &error),
         }
     }
     if missing.is_empty() {
@@ -141,7 +157,7 @@ async fn rights(asked: &Site, gatekeeper: Option<Gatekeeper>, namespace: &str) -
     )
 }
 
-async fn may_create(
+async fn can_create(
     client: &Client,
     group: &str,
     resource: &str,
@@ -155,8 +171,8 @@ async fn may_create(
         ..SelfSubjectAccessReview::default()
     };
     let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
-    let answer = reviews.create(&PostParams::default(), &review).await?;
-    Ok(answer.status.is_some_and(|it| it.allowed))
+    let response = reviews.create(&PostParams::default(), &review).await?;
+    Ok(response.status.is_some_and(|it| it.allowed))
 }
 
 #[cfg(test)]
@@ -165,6 +181,6 @@ mod tests {
 
     #[test]
     fn version_numbers_are_read_with_suffixes_of_vendors() {
-        assert_eq!(["34", "34+", "", "x"].map(number), [34, 34, 0, 0]);
+        assert_eq!(["34", "34+", "", "x"].map(leading_number), [34, 34, 0, 0]);
     }
 }

@@ -9,7 +9,7 @@ use crate::cli::table::{Cell, Table, Tone};
 /// The outcome of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) enum Verdict {
+pub(in crate::cli) enum CheckStatus {
     Ok,
     Warning,
     Failed,
@@ -22,7 +22,7 @@ pub(in crate::cli) enum Verdict {
 pub(in crate::cli) struct Finding {
     /// `ok`, `warning`, `failed`, or `unknown` if you do not have permission to run the check.
     #[schemars(with = "String")]
-    pub(super) result: Verdict,
+    pub(super) result: CheckStatus,
     /// Stable one-word identifier of the check.
     pub(super) check: &'static str,
     /// Description of the result.
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Finding {
 impl Finding {
     pub(super) fn ok(check: &'static str, found: impl Into<String>) -> Self {
         Self {
-            result: Verdict::Ok,
+            result: CheckStatus::Ok,
             check,
             found: found.into(),
             remedy: None,
@@ -48,7 +48,7 @@ impl Finding {
         remedy: impl Into<String>,
     ) -> Self {
         Self {
-            result: Verdict::Warning,
+            result: CheckStatus::Warning,
             remedy: Some(remedy.into()),
             ..Self::ok(check, found)
         }
@@ -60,22 +60,22 @@ impl Finding {
         remedy: impl Into<String>,
     ) -> Self {
         Self {
-            result: Verdict::Failed,
+            result: CheckStatus::Failed,
             ..Self::warning(check, found, remedy)
         }
     }
 
     /// Creates a finding for a failed API request: `Unknown` if permission was denied, otherwise
     /// `Failed`.
-    pub(super) fn unanswered(check: &'static str, error: &kube::Error) -> Self {
-        let said = refusal::said(error);
+    pub(super) fn from_error(check: &'static str, error: &kube::Error) -> Self {
+        let message = refusal::describe(error);
         let result = match error {
-            kube::Error::Api(status) if status.code == 403 => Verdict::Unknown,
-            _ => Verdict::Failed,
+            kube::Error::Api(status) if status.code == 403 => CheckStatus::Unknown,
+            _ => CheckStatus::Failed,
         };
         Self {
             result,
-            ..Self::ok(check, said)
+            ..Self::ok(check, message)
         }
     }
 }
@@ -84,17 +84,17 @@ impl Finding {
 pub(super) fn table(findings: &[Finding]) -> String {
     let mut table = Table::new("RESULT CHECK FOUND");
     for finding in findings {
-        let (word, tone) = match finding.result {
-            Verdict::Ok => ("ok", Tone::Good),
-            Verdict::Warning => ("warning", Tone::Notable),
-            Verdict::Failed => ("FAILED", Tone::Bad),
-            Verdict::Unknown => ("unknown", Tone::Faint),
+        let (label, tone) = match finding.result {
+            CheckStatus::Ok => ("ok", Tone::Good),
+            CheckStatus::Warning => ("warning", Tone::Notable),
+            CheckStatus::Failed => ("FAILED", Tone::Bad),
+            CheckStatus::Unknown => ("unknown", Tone::Faint),
         };
         let found = match &finding.remedy {
             Some(remedy) => format!("{}: {remedy}", finding.found),
             None => finding.found.clone(),
         };
-        table.row([Cell::toned(word, tone), finding.check.into(), found.into()]);
+        table.row([Cell::toned(label, tone), finding.check.into(), found.into()]);
     }
     table.render()
 }
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn each_finding_is_one_line_with_its_remedy() {
-        let shown = table(&[
+        let rendered = table(&[
             Finding::ok("server", "Kubernetes v1.37.1"),
             Finding::failed(
                 "crds",
@@ -113,7 +113,7 @@ mod tests {
                 "install the chart",
             ),
         ]);
-        let plain = anstream::adapter::strip_str(&shown).to_string();
+        let plain = anstream::adapter::strip_str(&rendered).to_string();
         let lines: Vec<&str> = plain.lines().skip(1).collect();
         assert_eq!(
             lines,

@@ -1,7 +1,7 @@
 //! Reports holders that are waiting for proof of termination. Tested in `tests/it/cli/unhealthy.rs`.
 
-use super::finding::Verdict;
-use super::{Finding, Site};
+use super::finding::CheckStatus;
+use super::{CheckContext, Finding};
 use crate::cli::look::unhealthy::{self, DESCRIBED_MAX};
 use crate::cli::look::words;
 use crate::ledger::{LimitObject, Micros};
@@ -9,11 +9,11 @@ use crate::ledger::{LimitObject, Micros};
 const CHECK: &str = "holders";
 
 /// Returns a warning for each holder that needs proof, and a finding if some holders could not be read.
-pub(super) async fn awaiting_proof(site: &Site, limits: &[LimitObject]) -> Vec<Finding> {
+pub(super) async fn awaiting_proof(context: &CheckContext, limits: &[LimitObject]) -> Vec<Finding> {
     let confirmed = limits.iter().filter(|it| unhealthy::requires_proof(it));
     let confirmed: Vec<&LimitObject> = confirmed.collect();
-    let now = Micros(site.clock.micros());
-    let mut report = unhealthy::inspect(&site.client, &confirmed, None, now).await;
+    let now = Micros(context.clock.micros());
+    let mut report = unhealthy::inspect(&context.client, &confirmed, None, now).await;
     report.unhealthy.retain(|it| it.needs_proof);
     let described = report.unhealthy.iter().take(DESCRIBED_MAX);
     let mut findings: Vec<Finding> = described
@@ -33,7 +33,7 @@ pub(super) async fn awaiting_proof(site: &Site, limits: &[LimitObject]) -> Vec<F
             "failed to read {pods} holding slots under releasePolicy Confirmed; check your permission to get and list pods"
         );
         findings.push(Finding {
-            result: Verdict::Unknown,
+            result: CheckStatus::Unknown,
             ..Finding::ok(CHECK, found)
         });
     }

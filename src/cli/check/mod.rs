@@ -22,10 +22,10 @@ use crate::cli::output::Output;
 use crate::client::ServerClock;
 
 pub(super) use finding::Finding;
-use finding::{Verdict, table};
+use finding::{CheckStatus, table};
 
 /// The namespace that the documentation installs the chart into.
-const USUAL_NAMESPACE: &str = "sluice-system";
+const DEFAULT_NAMESPACE: &str = "sluice-system";
 
 /// Arguments of `sluice check`.
 #[derive(Debug, clap::Args)]
@@ -52,46 +52,46 @@ pub(super) struct Arguments {
 }
 
 /// The client and server clock shared by all checks.
-struct Site {
+struct CheckContext {
     client: Client,
     clock: ServerClock,
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
     let (client, clock) = arguments.connection.open().await?;
-    let asked = Site { client, clock };
-    let mut findings = vec![before::server(&asked).await?];
+    let context = CheckContext { client, clock };
+    let mut findings = vec![before::server(&context).await?];
     if arguments.pre {
-        let namespace = arguments.namespace.as_deref().unwrap_or(USUAL_NAMESPACE);
-        findings.extend(before::all(&asked, namespace).await);
+        let namespace = arguments.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
+        findings.extend(before::all(&context, namespace).await);
     } else {
-        findings.extend(after(&asked, arguments.namespace.as_deref()).await);
+        findings.extend(check_installation(&context, arguments.namespace.as_deref()).await);
     }
     let print = || table(&findings);
     arguments.output.list(&findings, &[], print)?;
-    let failed = findings.iter().any(|it| it.result == Verdict::Failed);
+    let failed = findings.iter().any(|it| it.result == CheckStatus::Failed);
     Ok(u8::from(failed))
 }
 
 /// Runs all checks of an existing installation, starting with the CRDs because everything else
 /// depends on them.
-async fn after(asked: &Site, namespace: Option<&str>) -> Vec<Finding> {
-    let mut findings = vec![state::crds(asked).await];
-    match release::find(asked, namespace).await {
+async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> Vec<Finding> {
+    let mut findings = vec![state::crds(context).await];
+    match release::find(context, namespace).await {
         Ok(releases) => {
             for release in &releases {
-                findings.extend(admission::all(asked, Some(release)).await);
+                findings.extend(admission::check(context, Some(release)).await);
                 findings.push(release.replicas());
-                findings.extend(placement::check(asked, release).await);
-                findings.push(release.leader(asked).await);
-                findings.push(rights::of_controller(asked, release).await);
+                findings.extend(placement::check(context, release).await);
+                findings.push(release.leader(context).await);
+                findings.push(rights::check_controller(context, release).await);
             }
         }
         Err(finding) => {
-            findings.extend(admission::all(asked, None).await);
+            findings.extend(admission::check(context, None).await);
             findings.push(finding);
         }
     }
-    findings.extend(state::limits_and_pods(asked).await);
+    findings.extend(state::limits_and_pods(context).await);
     findings
 }

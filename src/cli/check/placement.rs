@@ -6,19 +6,19 @@ use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
 use super::release::Release;
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 
 const CHECK: &str = "placement";
 /// The maximum number of pods, and of nodes, to list.
 const READ_MAX: u32 = 100;
 
 /// Returns a finding if the replicas share a node although another could run them, or if that cannot be determined.
-pub(super) async fn check(site: &Site, release: &Release) -> Option<Finding> {
-    let found = shared_node(site, release).await;
-    found.unwrap_or_else(|error| Some(Finding::unanswered(CHECK, &error)))
+pub(super) async fn check(context: &CheckContext, release: &Release) -> Option<Finding> {
+    let found = shared_node(context, release).await;
+    found.unwrap_or_else(|error| Some(Finding::from_error(CHECK, &error)))
 }
 
-async fn shared_node(site: &Site, release: &Release) -> kube::Result<Option<Finding>> {
+async fn shared_node(context: &CheckContext, release: &Release) -> kube::Result<Option<Finding>> {
     let deployment = &release.deployment;
     let spec = deployment.spec.as_ref().filter(|it| it.replicas > Some(1));
     let selector = spec.and_then(|it| Selector::try_from(it.selector.clone()).ok());
@@ -26,7 +26,7 @@ async fn shared_node(site: &Site, release: &Release) -> kube::Result<Option<Find
         return Ok(None);
     };
     let namespace = deployment.namespace().unwrap_or_default();
-    let pods: Api<Pod> = Api::namespaced(site.client.clone(), &namespace);
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
     let replicas = ListParams::default()
         .labels_from(&selector)
         .fields("status.phase=Running")
@@ -41,7 +41,7 @@ async fn shared_node(site: &Site, release: &Release) -> kube::Result<Option<Find
         .labels(&labels.join(","))
         .fields(&format!("spec.unschedulable=false,metadata.name!={node}"))
         .limit(READ_MAX);
-    let nodes: Api<Node> = Api::all(site.client.clone());
+    let nodes: Api<Node> = Api::all(context.client.clone());
     let others = nodes.list(&others).await?.items;
     let name = deployment.name_any();
     Ok(others.iter().any(|it| can_run(it, template)).then(|| {
@@ -57,10 +57,10 @@ async fn shared_node(site: &Site, release: &Release) -> kube::Result<Option<Find
 
 /// Returns the node that all pods share, if there are at least two pods that are not being deleted.
 fn only_node(pods: &[Pod]) -> Option<&str> {
-    let staying = pods
+    let remaining = pods
         .iter()
         .filter(|it| it.metadata.deletion_timestamp.is_none());
-    let nodes: Vec<&str> = staying
+    let nodes: Vec<&str> = remaining
         .filter_map(|it| it.spec.as_ref()?.node_name.as_deref())
         .collect();
     let (first, rest) = nodes.split_first()?;
@@ -90,12 +90,12 @@ mod tests {
     use kube::client::Body;
     use serde_json::{Value, json};
 
-    use super::super::Verdict;
+    use super::super::CheckStatus;
     use super::*;
     use crate::client::ServerClock;
 
     /// Checks replicas on these nodes. `others` are the remaining nodes, or null if listing them is denied.
-    async fn verdict(replicas: &[&str], others: Value) -> Option<Verdict> {
+    async fn check_status(replicas: &[&str], others: Value) -> Option<CheckStatus> {
         let pod = |node| json!({"spec": {"containers": [], "nodeName": node}});
         let pods: Vec<Value> = replicas.iter().map(pod).collect();
         let service = tower::service_fn(move |request: Request<Body>| {
@@ -107,7 +107,7 @@ mod tests {
             let body = Body::from(body.to_string().into_bytes());
             std::future::ready(Response::builder().status(code).body(body))
         });
-        let site = Site {
+        let context = CheckContext {
             client: kube::Client::new(service, "default"),
             clock: ServerClock::default(),
         };
@@ -116,23 +116,23 @@ mod tests {
             "replicas": 2, "selector": {"matchLabels": {"app": "sluice"}},
             "template": {"spec": {"containers": [], "tolerations": tolerations}}}});
         let release = Release::of(serde_json::from_value(deployment).unwrap());
-        check(&site, &release).await.map(|it| it.result)
+        check(&context, &release).await.map(|it| it.result)
     }
 
     #[tokio::test]
     async fn replicas_on_one_node_are_reported_if_another_node_can_run_them() {
         let tainted = |key| json!([{"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}}]);
-        let (together, warning) = (&["a", "a"][..], Some(Verdict::Warning));
+        let (together, warning) = (&["a", "a"][..], Some(CheckStatus::Warning));
         for (replicas, others, expected) in [
             (together, json!([{}]), warning),
             (together, tainted("system"), warning),
             (together, tainted("control-plane"), None),
             (together, json!([]), None),
-            (together, Value::Null, Some(Verdict::Unknown)),
+            (together, Value::Null, Some(CheckStatus::Unknown)),
             (&["a", "b"], Value::Null, None),
             (&["a"], json!([{}]), None),
         ] {
-            let found = verdict(replicas, others.clone()).await;
+            let found = check_status(replicas, others.clone()).await;
             assert_eq!(found, expected, "{replicas:?} {others}");
         }
     }

@@ -4,20 +4,23 @@ use std::net::SocketAddr;
 
 use kube::ResourceExt as _;
 
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 pub(super) use crate::cli::look::controllers::Release;
-use crate::cli::look::controllers::{self, Pulse};
+use crate::cli::look::controllers::{self, ControllerHealth};
 use crate::cli::look::words;
-use crate::cli::objects::place;
+use crate::cli::objects::namespaced_name;
 use crate::ledger::Micros;
 
 /// Finds the releases. Fails if there is none, or if two of them serve the same namespace.
-pub(super) async fn find(asked: &Site, namespace: Option<&str>) -> Result<Vec<Release>, Finding> {
-    let found = controllers::releases(&asked.client, namespace).await;
-    let found = found.map_err(|error| Finding::unanswered("controller", &error))?;
+pub(super) async fn find(
+    context: &CheckContext,
+    namespace: Option<&str>,
+) -> Result<Vec<Release>, Finding> {
+    let found = controllers::releases(&context.client, namespace).await;
+    let found = found.map_err(|error| Finding::from_error("controller", &error))?;
     if found.is_empty() {
-        let place = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
-        let found = format!("no controller found{place}");
+        let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        let found = format!("no controller found{scope}");
         return Err(Finding::failed("controller", found, "install the chart"));
     }
     match overlap(&found) {
@@ -40,7 +43,7 @@ fn overlap(releases: &[Release]) -> Option<String> {
             (all, some) | (some, all) if all.is_empty() => format!("namespace {}", some.first()?),
             (a, b) => format!("namespace {}", a.iter().find(|it| b.contains(it))?),
         };
-        let [first, second] = [first, second].map(|it| place(&it.deployment));
+        let [first, second] = [first, second].map(|it| namespaced_name(&it.deployment));
         Some(format!("releases {first} and {second} both serve {shared}"))
     });
     with_first.or_else(|| overlap(rest))
@@ -48,7 +51,7 @@ fn overlap(releases: &[Release]) -> Option<String> {
 
 impl Release {
     /// Returns a message suffix that names the gate mechanism.
-    pub(super) fn gatekeeper(&self) -> &'static str {
+    pub(super) fn gate_mechanism(&self) -> &'static str {
         match self.argument("--webhook-addr") {
             Some(_) => " by the webhook in the controller",
             None => " by a mutating admission policy",
@@ -70,18 +73,19 @@ impl Release {
 
     /// Checks how many controller replicas are ready.
     pub(super) fn replicas(&self) -> Finding {
-        let wanted = self.deployment.spec.as_ref().and_then(|it| it.replicas);
+        let desired = self.deployment.spec.as_ref().and_then(|it| it.replicas);
         let status = self.deployment.status.as_ref();
         let ready = status.and_then(|it| it.ready_replicas).unwrap_or(0);
-        let wanted = wanted.unwrap_or(1);
-        let place = place(&self.deployment);
+        let desired = desired.unwrap_or(1);
+        let place = namespaced_name(&self.deployment);
         let served = match self.namespaces().as_slice() {
             [] => String::new(),
             // Clients in other namespaces report that no controller is responding, and suggest
             // `sluice check`.
             some => format!(" and serve only the namespaces {}", some.join(", ")),
         };
-        let found = format!("{ready} of {wanted} replicas of Deployment {place} are ready{served}");
+        let found =
+            format!("{ready} of {desired} replicas of Deployment {place} are ready{served}");
         let remedy = format!(
             "run `kubectl -n {} describe deployment,pod` and check the logs of {}",
             self.deployment.namespace().unwrap_or_default(),
@@ -89,30 +93,30 @@ impl Release {
         );
         match ready {
             0 => Finding::failed("controller", found, remedy),
-            _ if ready < wanted => Finding::warning("controller", found, remedy),
+            _ if ready < desired => Finding::warning("controller", found, remedy),
             _ => Finding::ok("controller", found),
         }
     }
 
     /// Checks which replica is the leader.
-    pub(super) async fn leader(&self, asked: &Site) -> Finding {
+    pub(super) async fn leader(&self, context: &CheckContext) -> Finding {
         let (namespace, name) = self.lease();
-        let found = match self.pulse(&asked.client, &asked.clock).await {
-            Ok(Pulse::Leads(holder, term)) => {
+        let found = match self.health(&context.client, &context.clock).await {
+            Ok(ControllerHealth::Leader(holder, term)) => {
                 return Finding::ok("leader", format!("{holder} is the leader in term {term}"));
             }
-            Ok(Pulse::Silent(Some(since))) => {
-                let age = words::age(Micros(asked.clock.micros()), since);
+            Ok(ControllerHealth::NoLeader(Some(since))) => {
+                let age = words::age(Micros(context.clock.micros()), since);
                 format!("no leader is elected: Lease {namespace}/{name} was last renewed {age} ago")
             }
-            Ok(Pulse::Silent(None)) => {
+            Ok(ControllerHealth::NoLeader(None)) => {
                 format!("no leader has been elected yet: Lease {namespace}/{name} does not exist")
             }
-            Ok(Pulse::Unknown | Pulse::Unserved) => {
+            Ok(ControllerHealth::Unknown | ControllerHealth::Unserved) => {
                 let found = "leader election is disabled (--leader-elect=false)";
                 return Finding::ok("leader", found);
             }
-            Err(error) => return Finding::unanswered("leader", &error),
+            Err(error) => return Finding::from_error("leader", &error),
         };
         let remedy = "nothing is granted until a leader is elected; check the controller logs";
         Finding::failed("leader", found, remedy)

@@ -8,15 +8,15 @@ use kube::api::{Api, PostParams};
 use kube::{Client, Error};
 
 use super::release::Release;
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 
 /// The chart's RBAC template.
 const CHART: &str = include_str!("../../../charts/sluice/templates/_rbac.tpl");
 /// The template line that precedes the controller's rules.
-const BEGIN: &str = r#"{{- define "sluice.controllerRules" -}}"#;
+const RULES_START: &str = r#"{{- define "sluice.controllerRules" -}}"#;
 
 /// Sends a `SubjectAccessReview` for each permission in each served namespace.
-pub(super) async fn of_controller(asked: &Site, release: &Release) -> Finding {
+pub(super) async fn check_controller(context: &CheckContext, release: &Release) -> Finding {
     let (namespace, name) = release.account();
     let user = format!("system:serviceaccount:{namespace}:{name}");
     let namespaces = release.namespaces();
@@ -26,11 +26,11 @@ pub(super) async fn of_controller(asked: &Site, release: &Release) -> Finding {
     };
     let mut missing = Vec::new();
     for served in served {
-        for right in rights(&rules()) {
-            match may(&asked.client, &user, &namespace, served, &right).await {
+        for permission in permissions(&rules()) {
+            match is_allowed(&context.client, &user, &namespace, served, &permission).await {
                 Ok(true) => {}
-                Ok(false) => missing.push(format!("{} {}", right.2, right.1)),
-                Err(error) => return Finding::unanswered("rights", &error),
+                Ok(false) => missing.push(format!("{} {}", permission.2, permission.1)),
+                Err(error) => return Finding::from_error("rights", &error),
             }
         }
     }
@@ -47,12 +47,14 @@ pub(super) async fn of_controller(asked: &Site, release: &Release) -> Finding {
 /// Returns the rules that the chart grants regardless of its values: those outside any template
 /// conditional.
 fn rules() -> Vec<PolicyRule> {
-    let own = CHART.split_once(BEGIN).map_or("", |(_, own)| own);
-    let mut conditions = 0_usize;
+    let template = CHART
+        .split_once(RULES_START)
+        .map_or("", |(_, template)| template);
+    let mut depth = 0_usize;
     let mut yaml = String::new();
-    for line in own.lines() {
+    for line in template.lines() {
         let Some(code) = line.trim().strip_prefix("{{") else {
-            if conditions == 0 {
+            if depth == 0 {
                 yaml.push_str(line);
                 yaml.push('\n');
             }
@@ -63,10 +65,10 @@ fn rules() -> Vec<PolicyRule> {
             .iter()
             .any(|it| code.starts_with(it))
         {
-            conditions = conditions.saturating_add(1);
+            depth = depth.saturating_add(1);
         } else if code.starts_with("end") {
-            match conditions.checked_sub(1) {
-                Some(left) => conditions = left,
+            match depth.checked_sub(1) {
+                Some(left) => depth = left,
                 None => break,
             }
         }
@@ -75,23 +77,23 @@ fn rules() -> Vec<PolicyRule> {
 }
 
 /// Flattens rules into (group, resource, verb) triples.
-fn rights(rules: &[PolicyRule]) -> Vec<(String, String, String)> {
-    let mut rights = Vec::new();
+fn permissions(rules: &[PolicyRule]) -> Vec<(String, String, String)> {
+    let mut permissions = Vec::new();
     for rule in rules {
         for group in rule.api_groups.iter().flatten() {
             for resource in rule.resources.iter().flatten() {
                 let of_verb = |verb: &String| (group.clone(), resource.clone(), verb.clone());
-                rights.extend(rule.verbs.iter().map(of_verb));
+                permissions.extend(rule.verbs.iter().map(of_verb));
             }
         }
     }
-    rights
+    permissions
 }
 
-async fn may(
+async fn is_allowed(
     client: &Client,
     user: &str,
-    home: &str,
+    account_namespace: &str,
     namespace: Option<&str>,
     (group, resource, verb): &(String, String, String),
 ) -> Result<bool, Error> {
@@ -100,7 +102,7 @@ async fn may(
             user: Some(user.to_owned()),
             groups: Some(vec![
                 "system:serviceaccounts".to_owned(),
-                format!("system:serviceaccounts:{home}"),
+                format!("system:serviceaccounts:{account_namespace}"),
                 "system:authenticated".to_owned(),
             ]),
             resource_attributes: Some(attributes(group, resource, verb, namespace)),
@@ -109,8 +111,8 @@ async fn may(
         ..SubjectAccessReview::default()
     };
     let reviews: Api<SubjectAccessReview> = Api::all(client.clone());
-    let answer = reviews.create(&PostParams::default(), &review).await?;
-    Ok(answer.status.is_some_and(|it| it.allowed))
+    let response = reviews.create(&PostParams::default(), &review).await?;
+    Ok(response.status.is_some_and(|it| it.allowed))
 }
 
 /// Builds the attributes of an access review, for one namespace or cluster-wide.
@@ -137,17 +139,17 @@ mod tests {
 
     #[test]
     fn the_rights_are_read_from_the_chart() {
-        let rights = rights(&rules());
-        assert!(rights.len() >= 24, "{rights:?}");
+        let permissions = permissions(&rules());
+        assert!(permissions.len() >= 24, "{permissions:?}");
         for (group, resource, verb) in [
             ("sluice.dev", "concurrencylimits/status", "update"),
             ("", "pods", "patch"),
             ("events.k8s.io", "events", "create"),
         ] {
-            let right = (group.to_owned(), resource.to_owned(), verb.to_owned());
-            assert!(rights.contains(&right), "{right:?}");
+            let permission = (group.to_owned(), resource.to_owned(), verb.to_owned());
+            assert!(permissions.contains(&permission), "{permission:?}");
         }
         // Only the uninstall hook has this permission.
-        assert!(!rights.iter().any(|(_, _, verb)| verb == "bypass"));
+        assert!(!permissions.iter().any(|(_, _, verb)| verb == "bypass"));
     }
 }

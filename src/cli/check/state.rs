@@ -6,10 +6,12 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::ResourceExt as _;
 use kube::api::{Api, DynamicObject, ListParams};
 
-use super::{Finding, Site};
+use super::{CheckContext, Finding};
 use crate::api::{self, names, served};
 use crate::cli::error::CliError;
-use crate::cli::look::controllers::{Controllers, Pulse, no_service, ungate};
+use crate::cli::look::controllers::{
+    ControllerHealth, Controllers, ungate_command, unserved_message,
+};
 use crate::cli::look::snapshot::{self, Snapshot};
 use crate::cli::look::{limits, pods, request, words};
 use crate::cli::objects::list_pages;
@@ -25,10 +27,10 @@ const COUNTED: &str = "all pods that request slots or locks are counted";
 const NAMED_MAX: usize = 3;
 
 /// Checks that the CRDs are served and match the version of this binary.
-pub(super) async fn crds(asked: &Site) -> Finding {
-    let crds: Api<CustomResourceDefinition> = Api::all(asked.client.clone());
+pub(super) async fn crds(context: &CheckContext) -> Finding {
+    let crds: Api<CustomResourceDefinition> = Api::all(context.client.clone());
     let mut versions = BTreeSet::new();
-    let mut lacking = Vec::new();
+    let mut missing = Vec::new();
     for ours in api::all_crds() {
         let name = ours.name_any();
         let found = match crds.get_opt(&name).await {
@@ -37,7 +39,7 @@ pub(super) async fn crds(asked: &Site) -> Finding {
                 let remedy = "install the chart with crds.install=true";
                 return Finding::failed("crds", format!("{name} does not exist"), remedy);
             }
-            Err(error) => return Finding::unanswered("crds", &error),
+            Err(error) => return Finding::from_error("crds", &error),
         };
         let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
         let mut established = conditions.filter(|it| it.type_ == "Established");
@@ -47,11 +49,11 @@ pub(super) async fn crds(asked: &Site) -> Finding {
         }
         versions.extend(found.labels().get(VERSION_LABEL).cloned());
         let [ours, found] = [&ours, &found].map(|it| serde_json::to_value(it).unwrap_or_default());
-        lacking.push(served::crd_lacks(&ours, &found));
+        missing.push(served::crd_lacks(&ours, &found));
     }
-    lacking.retain(|it| !it.is_empty());
-    if !lacking.is_empty() {
-        let found = format!("older than this CLI; missing {}", lacking.join(", "));
+    missing.retain(|it| !it.is_empty());
+    if !missing.is_empty() {
+        let found = format!("older than this CLI; missing {}", missing.join(", "));
         let remedy = "apply the CRDs that match the controller's version; `sluice crds` prints those of this CLI";
         return Finding::warning("crds", found, remedy);
     }
@@ -74,10 +76,10 @@ pub(super) async fn crds(asked: &Site) -> Finding {
 
 /// Finds quarantined limits and locks, CRDs that are too old for the controller, pods waiting in
 /// unserved namespaces, and running pods that no limit counts.
-pub(super) async fn limits_and_pods(asked: &Site) -> Vec<Finding> {
-    let found = match limits::list_both(&asked.client, &asked.clock, None).await {
+pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
+    let found = match limits::list_both(&context.client, &context.clock, None).await {
         Ok(found) => found,
-        Err(error) => return vec![unread("limits", &error)],
+        Err(error) => return vec![read_failure("limits", &error)],
     };
     let mut holders = BTreeSet::new();
     for status in found.iter().filter_map(|it| it.status.read()) {
@@ -85,26 +87,26 @@ pub(super) async fn limits_and_pods(asked: &Site) -> Vec<Finding> {
     }
     let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
     let mut findings = vec![limits];
-    findings.extend(super::holders::awaiting_proof(asked, &found).await);
-    findings.extend(pods(asked, found, &holders).await);
+    findings.extend(super::holders::awaiting_proof(context, &found).await);
+    findings.extend(pods(context, found, &holders).await);
     findings.extend(unguarded);
     findings
 }
 
-fn unread(check: &'static str, error: &CliError) -> Finding {
+fn read_failure(check: &'static str, error: &CliError) -> Finding {
     match error {
-        CliError::Server { source, .. } => Finding::unanswered(check, source),
+        CliError::Server { source, .. } => Finding::from_error(check, source),
         other => Finding::failed(check, other.to_string(), "run the command again"),
     }
 }
 
 fn limits(limits: &[LimitObject]) -> Finding {
-    let aside: Vec<String> = limits
+    let quarantined: Vec<String> = limits
         .iter()
-        .filter(|limit| is_set_aside(limit))
+        .filter(|limit| is_quarantined(limit))
         .map(|limit| format!("{}/{}", limit.key.namespace, limit.key.short()))
         .collect();
-    if aside.is_empty() {
+    if quarantined.is_empty() {
         let found = format!(
             "{}, none quarantined",
             words::limits_and_locks(limits.len())
@@ -113,12 +115,15 @@ fn limits(limits: &[LimitObject]) -> Finding {
     }
     Finding::failed(
         "limits",
-        format!("quarantined and not granting: {}", named(&aside)),
+        format!(
+            "quarantined and not granting: {}",
+            join_truncated(&quarantined)
+        ),
         "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine",
     )
 }
 
-fn is_set_aside(limit: &LimitObject) -> bool {
+fn is_quarantined(limit: &LimitObject) -> bool {
     // A limit with an unparsable status grants nothing.
     limit.status.read().is_none_or(|status| {
         let condition = status.conditions.get("Quarantined");
@@ -150,18 +155,22 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
     ))
 }
 
-async fn pods(asked: &Site, found: Vec<LimitObject>, holders: &BTreeSet<Uid>) -> Vec<Finding> {
+async fn pods(
+    context: &CheckContext,
+    found: Vec<LimitObject>,
+    holders: &BTreeSet<Uid>,
+) -> Vec<Finding> {
     let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
-    let controllers = Controllers::read(&asked.client, &asked.clock).await;
-    let (mut uncounted, mut left) = (Vec::new(), BTreeSet::new());
-    let api = request::api(&asked.client, HolderKind::Pod, None);
+    let controllers = Controllers::read(&context.client, &context.clock).await;
+    let (mut uncounted, mut unserved) = (Vec::new(), BTreeSet::new());
+    let api = request::api(&context.client, HolderKind::Pod, None);
     let listed = list_pages(&api, "pods", live, |pod| {
         let namespace = pod.namespace().unwrap_or_default();
-        if controllers.of(&namespace) == Pulse::Unserved {
+        if controllers.health_of(&namespace) == ControllerHealth::Unserved {
             // Ungated pods in an unserved namespace start immediately and are not counted, as
             // documented in operations.md.
             if is_gated(&pod) {
-                left.insert(namespace);
+                unserved.insert(namespace);
             }
         } else if is_uncounted(&pod, holders)
             && let Ok(pod) = pods::read(&pod, None)
@@ -170,46 +179,51 @@ async fn pods(asked: &Site, found: Vec<LimitObject>, holders: &BTreeSet<Uid>) ->
         }
     });
     let counted = match listed.await {
-        Err(error) => unread("pods", &error),
-        Ok(()) if uncounted.is_empty() && !left.is_empty() => return vec![left_behind(&left)],
+        Err(error) => read_failure("pods", &error),
+        Ok(()) if uncounted.is_empty() && !unserved.is_empty() => {
+            return vec![gated_in_unserved(&unserved)];
+        }
         Ok(()) if uncounted.is_empty() => Finding::ok("pods", COUNTED),
         Ok(()) => {
             // Without the labels, namespace selectors match nothing.
-            let labels = snapshot::labels(&asked.client).await.unwrap_or_default();
-            let now = Micros(asked.clock.micros());
+            let labels = snapshot::labels(&context.client).await.unwrap_or_default();
+            let now = Micros(context.clock.micros());
             let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
-            past_admission(&snapshot, &uncounted)
+            bypassed_admission(&snapshot, &uncounted)
         }
     };
-    let left = (!left.is_empty()).then(|| left_behind(&left));
-    left.into_iter().chain([counted]).collect()
+    let unserved = (!unserved.is_empty()).then(|| gated_in_unserved(&unserved));
+    unserved.into_iter().chain([counted]).collect()
 }
 
 /// Reports gated pods in namespaces that no controller serves.
-fn left_behind(namespaces: &BTreeSet<String>) -> Finding {
+fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
     let names: Vec<&str> = namespaces.iter().map(String::as_str).collect();
     Finding::failed(
         "pods",
-        format!("gated pods cannot start: {}", no_service(&names.join(", "))),
+        format!(
+            "gated pods cannot start: {}",
+            unserved_message(&names.join(", "))
+        ),
         format!(
             "run `{}` to start them without slots",
-            ungate(&names.join(","))
+            ungate_command(&names.join(","))
         ),
     )
 }
 
 /// Reports pods that bypassed admission, separating those that a controller will count from those
 /// that it cannot.
-fn past_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
-    const HOW: &str =
+fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
+    const CAUSE: &str =
         "they were created while the admission policies were missing, or their gates were removed";
     let (mut soon, mut never) = (Vec::new(), Vec::new());
     for pod in pods {
-        let place = format!("{}/{}", pod.namespace, pod.name);
+        let name = format!("{}/{}", pod.namespace, pod.name);
         let uncounted = snapshot.ledger.uncounted(&pod.uid).unwrap_or_default();
         match uncounted.never {
-            Some(cause) => never.push(format!("{place} ({})", cause.reason())),
-            None if !uncounted.soon.is_empty() => soon.push(place),
+            Some(cause) => never.push(format!("{name} ({})", cause.reason())),
+            None if !uncounted.soon.is_empty() => soon.push(name),
             // A disabled limit counts no holders.
             None => {}
         }
@@ -221,21 +235,21 @@ fn past_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
     if never.is_empty() {
         return Finding::warning(
             "pods",
-            format!("running without being counted: {}", named(&soon)),
-            format!("{HOW}; a controller will count them within ten minutes; {more}"),
+            format!("running without being counted: {}", join_truncated(&soon)),
+            format!("{CAUSE}; a controller will count them within ten minutes; {more}"),
         );
     }
     let mut found = format!(
         "running without slots and cannot be counted as configured: {}",
-        named(&never)
+        join_truncated(&never)
     );
     if !soon.is_empty() {
         found.push_str(&format!(
             "; will be counted within ten minutes: {}",
-            named(&soon)
+            join_truncated(&soon)
         ));
     }
-    let remedy = format!("{HOW}; delete them or change their requests; {more}");
+    let remedy = format!("{CAUSE}; delete them or change their requests; {more}");
     Finding::warning("pods", found, remedy)
 }
 
@@ -243,11 +257,11 @@ fn past_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
 /// limit or on the pod.
 fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
     let annotations = pod.annotations();
-    let asks = [names::SLOTS, names::LOCKS]
+    let requests = [names::SLOTS, names::LOCKS]
         .iter()
         .any(|it| annotations.contains_key(*it));
     let mirror = annotations.contains_key("kubernetes.io/config.mirror");
-    if !asks || mirror || annotations.contains_key(names::GRANTED) {
+    if !requests || mirror || annotations.contains_key(names::GRANTED) {
         return false;
     }
     let uid = pod.uid().unwrap_or_default();
@@ -261,7 +275,7 @@ fn is_gated(pod: &DynamicObject) -> bool {
 }
 
 /// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
-fn named(names: &[String]) -> String {
+fn join_truncated(names: &[String]) -> String {
     let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
     match names.len().saturating_sub(NAMED_MAX) {
         0 => first.join(", "),
@@ -298,14 +312,17 @@ mod tests {
                 "spec": {"schedulingGates": gates}});
             serde_json::from_value(pod).unwrap()
         };
-        let asks = json!({"sluice.dev/slots": "gpu"});
+        let requests = json!({"sluice.dev/slots": "gpu"});
         let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
         let rate = json!({"sluice.dev/rate-limits": "api"});
         let (no_holder, itself) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
         let none = json!(null);
-        assert!(is_uncounted(&pod(asks.clone(), none.clone()), &no_holder));
-        assert!(!is_uncounted(&pod(asks.clone(), none.clone()), &itself));
-        let gated = pod(asks, json!([{"name": "sluice.dev/slots"}]));
+        assert!(is_uncounted(
+            &pod(requests.clone(), none.clone()),
+            &no_holder
+        ));
+        assert!(!is_uncounted(&pod(requests.clone(), none.clone()), &itself));
+        let gated = pod(requests, json!([{"name": "sluice.dev/slots"}]));
         assert!(!is_uncounted(&gated, &no_holder));
         for annotations in [granted, rate, json!({})] {
             assert!(!is_uncounted(&pod(annotations, none.clone()), &no_holder));
@@ -324,10 +341,10 @@ mod tests {
         let (own, other) = (pod("a", "team"), pod("b", "other"));
         let snapshot = samples::snapshot(&[gpu], &[own.clone(), other.clone()]);
         let views = [own, other].map(|it| samples::pod(&it).view);
-        let finding = past_admission(&snapshot, &views[..1]);
+        let finding = bypassed_admission(&snapshot, &views[..1]);
         let remedy = finding.remedy.unwrap();
         assert!(remedy.contains("within ten minutes"), "{remedy}");
-        let finding = past_admission(&snapshot, &views);
+        let finding = bypassed_admission(&snapshot, &views);
         assert_eq!(
             finding.found,
             "running without slots and cannot be counted as configured: other/b (NamespaceNotAllowed); will be counted within ten minutes: team/a"
@@ -338,7 +355,7 @@ mod tests {
     #[test]
     fn long_lists_are_cut() {
         let names: Vec<String> = (1..=5).map(|it| format!("p{it}")).collect();
-        assert_eq!(named(&names), "p1, p2, p3 and 2 more");
-        assert_eq!(named(&names[..2]), "p1, p2");
+        assert_eq!(join_truncated(&names), "p1, p2, p3 and 2 more");
+        assert_eq!(join_truncated(&names[..2]), "p1, p2");
     }
 }

@@ -12,7 +12,7 @@ const VARIABLE: &str = "SLUICE_LOG";
 /// The filter used if the variable is unset or empty.
 const DEFAULT: &str = "info";
 /// The crates in this binary that emit logs.
-const PARTS: [&str; 10] = [
+const TARGETS: [&str; 10] = [
     "sluice",
     "kube_client",
     "kube_runtime",
@@ -30,56 +30,56 @@ const PARTS: [&str; 10] = [
 #[error(
     "invalid {VARIABLE}={text:?}: {entry:?} is neither a log level nor a known module; use off, error, warn, info, debug or trace, or per-module levels such as \"info,sluice=debug\""
 )]
-pub(super) struct Meaningless {
+pub(super) struct InvalidLogFilter {
     text: String,
     entry: String,
 }
 
 /// Reads the filter from the environment.
-pub(super) fn from_environment() -> Result<EnvFilter, Meaningless> {
+pub(super) fn from_environment() -> Result<EnvFilter, InvalidLogFilter> {
     let text = std::env::var_os(VARIABLE).unwrap_or_default();
-    read(&text.to_string_lossy())
+    parse_filter(&text.to_string_lossy())
 }
 
-fn read(text: &str) -> Result<EnvFilter, Meaningless> {
+fn parse_filter(text: &str) -> Result<EnvFilter, InvalidLogFilter> {
     let entries = text.split(',').map(str::trim);
     let entries: Vec<&str> = entries.filter(|it| !it.is_empty()).collect();
-    let meaningless = |entry: &str| Meaningless {
+    let invalid = |entry: &str| InvalidLogFilter {
         text: text.to_owned(),
         entry: entry.to_owned(),
     };
     if let Some(word) = entries
         .iter()
-        .find(|it| !it.contains(['=', '[']) && !is_about_us(it))
+        .find(|it| !it.contains(['=', '[']) && !is_known_directive(it))
     {
-        return Err(meaningless(word));
+        return Err(invalid(word));
     }
     // Several programs may share one filter, so directives for other targets are accepted as long
     // as one applies to this binary.
     if let Some(first) = entries.first()
-        && !entries.iter().any(|it| is_about_us(it))
+        && !entries.iter().any(|it| is_known_directive(it))
     {
-        return Err(meaningless(first));
+        return Err(invalid(first));
     }
     let entries = match entries.as_slice() {
         [] => DEFAULT.to_owned(),
         entries => entries.join(","),
     };
     let filter = EnvFilter::builder().parse(&entries);
-    filter.map_err(|_| meaningless(&entries))
+    filter.map_err(|_| invalid(&entries))
 }
 
 /// Returns `true` if `entry` is a global level, a known target or a span filter. Span names are not
 /// validated.
-fn is_about_us(entry: &str) -> bool {
+fn is_known_directive(entry: &str) -> bool {
     let name = entry.split('=').next().unwrap_or(entry);
-    let is_part = |part: &&str| {
-        part.starts_with(name)
+    let is_target = |target: &&str| {
+        target.starts_with(name)
             || name
-                .strip_prefix(*part)
+                .strip_prefix(*target)
                 .is_some_and(|it| it.starts_with("::"))
     };
-    entry.parse::<LevelFilter>().is_ok() || entry.contains('[') || PARTS.iter().any(is_part)
+    entry.parse::<LevelFilter>().is_ok() || entry.contains('[') || TARGETS.iter().any(is_target)
 }
 
 #[cfg(test)]
@@ -93,14 +93,14 @@ mod tests {
         let cases = include_str!("../../../tests/cases/log_levels.yaml");
         let cases: BTreeMap<String, Vec<String>> = serde_yaml::from_str(cases).unwrap();
         for text in &cases["accepted"] {
-            assert!(read(text).is_ok(), "{text:?}");
+            assert!(parse_filter(text).is_ok(), "{text:?}");
         }
         for text in &cases["refused"] {
-            assert!(read(text).is_err(), "{text:?}");
+            assert!(parse_filter(text).is_err(), "{text:?}");
         }
-        assert_eq!(read("").unwrap().to_string(), DEFAULT);
+        assert_eq!(parse_filter("").unwrap().to_string(), DEFAULT);
         assert_eq!(
-            read("warn, sluice=debug").unwrap().to_string(),
+            parse_filter("warn, sluice=debug").unwrap().to_string(),
             "sluice=debug,warn"
         );
     }

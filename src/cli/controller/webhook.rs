@@ -48,11 +48,11 @@ impl WebhookArguments {
             replica: host.unwrap_or_else(|| format!("{:08x}", random::bits() >> 96)),
         };
         let started = Webhook::start(settings, client.clone(), clock.clone()).await;
-        let unserved = |source| RunError::Address {
+        let bind_error = |source| RunError::Address {
             what: "the admission webhook",
             address,
             source,
         };
-        Ok(Some(started.map_err(unserved)?))
+        Ok(Some(started.map_err(bind_error)?))
     }
 }

@@ -5,36 +5,36 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kube::runtime::watcher::{self, Event};
 
-use super::closer::More;
-use super::past::Past;
-use super::rates::Seen;
+use super::closer::DetailCache;
+use super::past::History;
+use super::rates::ObservedLimit;
 use crate::cli::look::controllers::Controllers;
-use crate::cli::look::request::RequestRead;
-use crate::controller::lists::Listed;
+use crate::cli::look::request::RequestInfo;
+use crate::controller::lists::Listable;
 use crate::ledger::{LimitObject, Micros, Name};
 
 /// The namespace and name of an object.
-pub(in crate::cli) type Place = (Name, Name);
+pub(in crate::cli) type ObjectKey = (Name, Name);
 
 /// Objects of one kind, by namespace and name.
-pub(super) type Shelf<T> = BTreeMap<Place, T>;
+pub(super) type ObjectMap<T> = BTreeMap<ObjectKey, T>;
 
 /// The latest observed state of all watched objects.
 #[derive(Default)]
-pub(super) struct Known {
-    pub(super) limits: Shelf<Seen>,
-    pub(super) locks: Shelf<Seen>,
-    pub(super) pods: Shelf<Arc<RequestRead>>,
-    pub(super) claims: Shelf<Arc<RequestRead>>,
+pub(super) struct ObjectCache {
+    pub(super) limits: ObjectMap<ObservedLimit>,
+    pub(super) locks: ObjectMap<ObservedLimit>,
+    pub(super) pods: ObjectMap<Arc<RequestInfo>>,
+    pub(super) claims: ObjectMap<Arc<RequestInfo>>,
     /// Jobs that request slots as a whole.
-    pub(super) jobs: Shelf<Arc<RequestRead>>,
+    pub(super) jobs: ObjectMap<Arc<RequestInfo>>,
     /// Namespace labels.
-    pub(super) labels: Shelf<BTreeMap<Name, Name>>,
+    pub(super) labels: ObjectMap<BTreeMap<Name, Name>>,
     /// The health of the controllers.
     pub(super) controllers: Controllers,
-    pub(super) past: Past,
+    pub(super) history: History,
     /// Details of the pods and Jobs in open views.
-    pub(super) more: More,
+    pub(super) details: DetailCache,
     /// All watched kinds.
     kinds: BTreeSet<&'static str>,
     /// Kinds that have not been listed since startup or since the last outage.
@@ -42,34 +42,34 @@ pub(super) struct Known {
     /// The error message of each failing watch.
     pub(super) broken: BTreeMap<&'static str, String>,
     /// The error of the last health probe, if it failed.
-    pub(super) silence: Option<String>,
+    pub(super) probe_error: Option<String>,
     /// The last time at which the cache was known to be current.
-    pub(super) fresh: Micros,
+    pub(super) fresh_at: Micros,
 }
 
-impl Known {
+impl ObjectCache {
     /// Records the result of a health probe that was sent at `sent_at`. After an outage, every kind
     /// must be listed again.
-    pub(super) fn hear(&mut self, asked: Micros, silence: Option<String>) {
-        if self.silence.is_some() && silence.is_none() {
+    pub(super) fn record_probe(&mut self, sent_at: Micros, probe_error: Option<String>) {
+        if self.probe_error.is_some() && probe_error.is_none() {
             self.unlisted.clone_from(&self.kinds);
         }
-        self.silence = silence;
-        if self.stopped().is_none() {
-            self.fresh = asked;
+        self.probe_error = probe_error;
+        if self.stale_reason().is_none() {
+            self.fresh_at = sent_at;
         }
     }
 
     /// Returns all limits and locks, with rate limits refilled up to `now`.
-    pub(super) fn limits_by(&self, now: Micros) -> Vec<LimitObject> {
+    pub(super) fn limits_at(&self, now: Micros) -> Vec<LimitObject> {
         let all = self.limits.values().chain(self.locks.values());
-        all.map(|it| it.by(now)).collect()
+        all.map(|it| it.as_of(now)).collect()
     }
 
     /// Returns the reason why the cache has not been updated since `fresh_at`, if it is stale.
-    pub(super) fn stopped(&self) -> Option<String> {
-        match &self.silence {
-            Some(why) => Some(format!("the API server is not responding: {why}")),
+    pub(super) fn stale_reason(&self) -> Option<String> {
+        match &self.probe_error {
+            Some(message) => Some(format!("the API server is not responding: {message}")),
             None if self.unlisted.is_empty() => None,
             None => Some("the API server is responding again; reloading all objects".to_owned()),
         }
@@ -78,73 +78,74 @@ impl Known {
 
 /// The cache, shared between the watches and the views.
 #[derive(Clone, Default)]
-pub(super) struct Shared(Arc<Mutex<Known>>);
+pub(super) struct SharedCache(Arc<Mutex<ObjectCache>>);
 
-impl Shared {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Known> {
+impl SharedCache {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ObjectCache> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Applies the events of one watch to the cache.
-pub(super) struct Shown<T> {
+pub(super) struct Reflector<T> {
     /// The plural name of the kind, for messages.
-    what: &'static str,
-    shelf: fn(&mut Known) -> &mut Shelf<T>,
+    plural: &'static str,
+    objects: fn(&mut ObjectCache) -> &mut ObjectMap<T>,
     /// The objects received so far in the current list.
-    listed: BTreeSet<Place>,
+    listed: BTreeSet<ObjectKey>,
 }
 
-impl<T> Shown<T> {
+impl<T> Reflector<T> {
     /// Registers a kind that has not been listed yet.
-    pub(super) fn of(
-        known: &mut Known,
-        what: &'static str,
-        shelf: fn(&mut Known) -> &mut Shelf<T>,
+    pub(super) fn new(
+        cache: &mut ObjectCache,
+        plural: &'static str,
+        objects: fn(&mut ObjectCache) -> &mut ObjectMap<T>,
     ) -> Self {
-        known.kinds.insert(what);
-        known.unlisted.insert(what);
+        cache.kinds.insert(plural);
+        cache.unlisted.insert(plural);
         Self {
-            what,
-            shelf,
+            plural,
+            objects,
             listed: BTreeSet::new(),
         }
     }
 
     /// Applies a watch event. Returns whether the views need a refresh, which for a list is only at
     /// its end.
-    pub(super) fn keep(
+    pub(super) fn apply(
         &mut self,
-        known: &mut Known,
-        event: watcher::Result<Event<(Place, Option<T>)>>,
+        cache: &mut ObjectCache,
+        event: watcher::Result<Event<(ObjectKey, Option<T>)>>,
     ) -> bool {
-        known.broken.remove(self.what);
-        let shelf = (self.shelf)(known);
+        cache.broken.remove(self.plural);
+        let objects = (self.objects)(cache);
         match event {
             Ok(Event::Init) => {
                 self.listed.clear();
                 return false;
             }
-            Ok(Event::InitApply((place, object))) => {
-                self.listed.insert(place.clone());
-                set(shelf, place, object);
+            Ok(Event::InitApply((key, object))) => {
+                self.listed.insert(key.clone());
+                set(objects, key, object);
                 return false;
             }
             Ok(Event::InitDone) => {
                 let listed = std::mem::take(&mut self.listed);
-                shelf.retain(|place, _| listed.contains(place));
-                known.unlisted.remove(self.what);
+                objects.retain(|key, _| listed.contains(key));
+                cache.unlisted.remove(self.plural);
             }
-            Ok(Event::Apply((place, object))) => set(shelf, place, object),
-            Ok(Event::Delete((place, _))) => set(shelf, place, None),
+            Ok(Event::Apply((key, object))) => set(objects, key, object),
+            Ok(Event::Delete((key, _))) => set(objects, key, None),
             Err(error) => {
-                let what = self.what;
+                let plural = self.plural;
                 // A forbidden list will never complete, and must not keep the whole cache stale.
                 if is_forbidden(&error) {
-                    known.unlisted.remove(what);
+                    cache.unlisted.remove(plural);
                 }
-                let why = format!("failed to watch {what}, so they may be out of date: {error}");
-                known.broken.insert(what, why);
+                let message =
+                    format!("failed to watch {plural}, so they may be out of date: {error}");
+                cache.broken.insert(plural, message);
             }
         }
         true
@@ -155,22 +156,22 @@ fn is_forbidden(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403)
 }
 
-fn set<T>(shelf: &mut Shelf<T>, place: Place, object: Option<T>) {
+fn set<T>(objects: &mut ObjectMap<T>, key: ObjectKey, object: Option<T>) {
     match object {
-        Some(object) => shelf.insert(place, object),
-        None => shelf.remove(&place),
+        Some(object) => objects.insert(key, object),
+        None => objects.remove(&key),
     };
 }
 
 /// Maps the object in a watch event to its key and its cached form.
-pub(super) fn understood<K: Listed, T>(
+pub(super) fn map_event<K: Listable, T>(
     event: Event<K>,
     read: impl Fn(K) -> Option<T>,
-) -> Event<(Place, Option<T>)> {
+) -> Event<(ObjectKey, Option<T>)> {
     let read = |object: K| {
         let text = |text: &Option<String>| Name::from(text.as_deref().unwrap_or_default());
-        let place = (text(&object.meta().namespace), text(&object.meta().name));
-        (place, read(object))
+        let key = (text(&object.meta().namespace), text(&object.meta().name));
+        (key, read(object))
     };
     match event {
         Event::Init => Event::Init,
@@ -185,45 +186,48 @@ pub(super) fn understood<K: Listed, T>(
 mod tests {
     use super::*;
 
-    fn labels(name: &str) -> (Place, Option<BTreeMap<Name, Name>>) {
+    fn labels(name: &str) -> (ObjectKey, Option<BTreeMap<Name, Name>>) {
         (("".into(), name.into()), Some(BTreeMap::new()))
     }
 
     #[test]
     fn a_list_replaces_what_was_known() {
-        let mut known = Known::default();
-        let mut shown = Shown::of(&mut known, "namespaces", |known| &mut known.labels);
-        let mut keeps = |events: Vec<Event<_>>| {
+        let mut cache = ObjectCache::default();
+        let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
+        let mut apply_all = |events: Vec<Event<_>>| {
             let changes = events
                 .into_iter()
-                .map(|event| shown.keep(&mut known, Ok(event)));
+                .map(|event| reflector.apply(&mut cache, Ok(event)));
             let changes: Vec<bool> = changes.collect();
-            let names: Vec<String> = known.labels.keys().map(|it| it.1.to_string()).collect();
-            (changes, names.concat(), known.unlisted.is_empty())
+            let names: Vec<String> = cache.labels.keys().map(|it| it.1.to_string()).collect();
+            (changes, names.concat(), cache.unlisted.is_empty())
         };
         let list = vec![
             Event::Init,
             Event::InitApply(labels("a")),
             Event::InitApply(labels("b")),
         ];
-        assert_eq!(keeps(list), (vec![false; 3], "ab".to_owned(), false));
+        assert_eq!(apply_all(list), (vec![false; 3], "ab".to_owned(), false));
         let rest = vec![Event::InitDone, Event::Apply(labels("c"))];
-        assert_eq!(keeps(rest), (vec![true; 2], "abc".to_owned(), true));
+        assert_eq!(apply_all(rest), (vec![true; 2], "abc".to_owned(), true));
         // A relist does not refresh the views until it completes.
-        let again = vec![Event::Init, Event::InitApply(labels("b"))];
-        assert_eq!(keeps(again), (vec![false; 2], "abc".to_owned(), true));
+        let relist = vec![Event::Init, Event::InitApply(labels("b"))];
+        assert_eq!(apply_all(relist), (vec![false; 2], "abc".to_owned(), true));
         let rest = vec![Event::InitDone, Event::Delete(labels("b"))];
-        assert_eq!(keeps(rest), (vec![true; 2], String::new(), true));
+        assert_eq!(apply_all(rest), (vec![true; 2], String::new(), true));
     }
 
     #[test]
     fn a_watch_that_fails_says_so_until_it_shows_something() {
-        let mut known = Known::default();
-        let mut shown = Shown::of(&mut known, "namespaces", |known| &mut known.labels);
-        assert!(shown.keep(&mut known, Err(watcher::Error::NoResourceVersion)));
-        let why = &known.broken["namespaces"];
-        assert!(why.starts_with("failed to watch namespaces"), "{why}");
-        shown.keep(&mut known, Ok(Event::Init));
-        assert!(known.broken.is_empty());
+        let mut cache = ObjectCache::default();
+        let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
+        assert!(reflector.apply(&mut cache, Err(watcher::Error::NoResourceVersion)));
+        let message = &cache.broken["namespaces"];
+        assert!(
+            message.starts_with("failed to watch namespaces"),
+            "{message}"
+        );
+        reflector.apply(&mut cache, Ok(Event::Init));
+        assert!(cache.broken.is_empty());
     }
 }

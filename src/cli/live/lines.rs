@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::picture::Picture;
-use super::rates::taken;
+use super::picture::LiveSnapshot;
+use super::rates::unavailable;
 use crate::cli::look::rows;
 use crate::cli::look::words::{self, Time};
 use crate::cli::table::Tone;
@@ -14,7 +14,7 @@ use crate::ledger::{LimitKey, LimitObject};
 /// The row of one limit or lock. A family's numbers are the sums over its workers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Line {
+pub(in crate::cli) struct LiveLimitRow {
     /// `limit` or `lock`.
     pub(in crate::cli) kind: &'static str,
     pub(in crate::cli) namespace: String,
@@ -37,10 +37,10 @@ pub(in crate::cli) struct Line {
 /// Per-worker limits, grouped by family.
 pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
 
-pub(super) fn workers(picture: &Picture) -> Workers<'_> {
+pub(super) fn workers(snapshot: &LiveSnapshot) -> Workers<'_> {
     let mut workers = Workers::new();
-    for limit in picture.snapshot.limits.values() {
-        if let Some(family) = family(picture, &limit.key) {
+    for limit in snapshot.cluster.limits.values() {
+        if let Some(family) = family(snapshot, &limit.key) {
             workers.entry(family).or_default().push(limit);
         }
     }
@@ -49,43 +49,52 @@ pub(super) fn workers(picture: &Picture) -> Workers<'_> {
 
 /// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its name
 /// has the same form.
-fn family(picture: &Picture, limit: &LimitKey) -> Option<LimitKey> {
+fn family(snapshot: &LiveSnapshot, limit: &LimitKey) -> Option<LimitKey> {
     let (family, _) = limit.parent()?;
-    let spec = picture.snapshot.limits.get(&family)?.spec.read()?;
+    let spec = snapshot.cluster.limits.get(&family)?.spec.read()?;
     spec.family.is_some().then_some(family)
 }
 
 /// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
 /// family's row.
-pub(super) fn lines(picture: &Picture, wanted: impl Fn(&LimitKey) -> bool) -> Vec<Line> {
-    let workers = workers(picture);
-    let objects = picture.snapshot.limits.values();
-    let shown = objects.filter(|it| wanted(&it.key) && family(picture, &it.key).is_none());
-    shown.map(|it| line(picture, it, &workers)).collect()
+pub(super) fn limit_rows(
+    snapshot: &LiveSnapshot,
+    filter: impl Fn(&LimitKey) -> bool,
+) -> Vec<LiveLimitRow> {
+    let workers = workers(snapshot);
+    let objects = snapshot.cluster.limits.values();
+    let visible = objects.filter(|it| filter(&it.key) && family(snapshot, &it.key).is_none());
+    visible
+        .map(|it| limit_row(snapshot, it, &workers))
+        .collect()
 }
 
 /// Returns the row of one limit or lock. A family's row includes its workers.
-pub(super) fn line(picture: &Picture, object: &LimitObject, workers: &Workers<'_>) -> Line {
+pub(super) fn limit_row(
+    snapshot: &LiveSnapshot,
+    object: &LimitObject,
+    workers: &Workers<'_>,
+) -> LiveLimitRow {
     let workers = workers.get(&object.key).map(Vec::as_slice);
     let workers = workers.unwrap_or_default();
-    let pulse = picture
-        .snapshot
+    let health = snapshot
+        .cluster
         .controllers
-        .of(object.key.namespace.as_str());
-    let row = rows::limit(object).under(&pulse);
+        .health_of(object.key.namespace.as_str());
+    let row = rows::limit(object).with_health(&health);
     let (mut state, tone) = row.state();
-    let (mut slots, mut in_use) = (row.slots, taken(object));
+    let (mut slots, mut in_use) = (row.slots, unavailable(object));
     if row.per_worker {
         let each = workers.iter().filter_map(|it| rows::limit(it).slots);
         slots = Some(each.sum());
-        in_use = workers.iter().map(|it| taken(it)).sum();
+        in_use = workers.iter().map(|it| unavailable(it)).sum();
         if state.is_empty() {
             state = words::counted(workers.len(), "worker");
         }
     }
     let keys = workers.iter().map(|it| &it.key).chain([&object.key]);
-    let waits: Vec<_> = keys.filter_map(|key| picture.waits.get(key)).collect();
-    Line {
+    let waits: Vec<_> = keys.filter_map(|key| snapshot.waits.get(key)).collect();
+    LiveLimitRow {
         kind: row.kind,
         namespace: row.namespace,
         key: row.key,

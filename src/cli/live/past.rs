@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::rates::taken;
+use super::rates::unavailable;
 use crate::cli::look::rows;
 use crate::ledger::{LimitKey, LimitObject, Micros};
 
 /// The sampling interval.
-pub(in crate::cli) const SAMPLE_EVERY: Duration = Duration::from_secs(30);
+pub(in crate::cli) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of samples per limit, which covers one hour.
 const SAMPLES_MAX: usize = 120;
 
@@ -35,14 +35,14 @@ impl From<Sample> for [u64; 4] {
 
 /// The samples of the last hour, for each limit and lock.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Past(BTreeMap<LimitKey, VecDeque<Sample>>);
+pub(in crate::cli) struct History(BTreeMap<LimitKey, VecDeque<Sample>>);
 
-impl Past {
+impl History {
     /// Records a sample of each limit, and drops the history of limits that no longer exist.
-    pub(in crate::cli) fn note(&mut self, limits: &[LimitObject], now: Micros) {
-        let mut former = std::mem::take(&mut self.0);
+    pub(in crate::cli) fn record(&mut self, limits: &[LimitObject], now: Micros) {
+        let mut previous = std::mem::take(&mut self.0);
         for (key, sample) in samples(limits, now) {
-            let mut samples = former.remove(&key).unwrap_or_default();
+            let mut samples = previous.remove(&key).unwrap_or_default();
             if samples.len() >= SAMPLES_MAX {
                 samples.pop_front();
             }
@@ -52,7 +52,7 @@ impl Past {
     }
 
     /// Returns the samples of one limit, oldest first.
-    pub(in crate::cli) fn of(&self, limit: &LimitKey) -> Vec<Sample> {
+    pub(in crate::cli) fn get(&self, limit: &LimitKey) -> Vec<Sample> {
         let samples = self.0.get(limit).into_iter().flatten();
         samples.copied().collect()
     }
@@ -88,7 +88,7 @@ fn sample(limit: &LimitObject, now: Micros) -> Sample {
     let row = rows::limit(limit);
     Sample {
         at: now.0 / 1_000_000,
-        in_use: taken(limit),
+        in_use: unavailable(limit),
         slots: match is_family(limit) {
             true => 0,
             false => row.slots.unwrap_or(1),
@@ -111,13 +111,13 @@ mod tests {
             samples::read(&gpu)
         };
         let (gpu, gone) = (read("gpu"), read("gone"));
-        let mut past = Past::default();
-        past.note(&[gpu.clone(), gone.clone()], Micros(0));
+        let mut history = History::default();
+        history.record(&[gpu.clone(), gone.clone()], Micros(0));
         for second in 1..=200 {
-            past.note(std::slice::from_ref(&gpu), Micros(second * 1_000_000));
+            history.record(std::slice::from_ref(&gpu), Micros(second * 1_000_000));
         }
-        assert_eq!(past.of(&gone.key), []);
-        let known = past.of(&gpu.key);
+        assert_eq!(history.get(&gone.key), []);
+        let known = history.get(&gpu.key);
         assert_eq!(known.len(), SAMPLES_MAX);
         let last = Sample {
             at: 200,
@@ -138,10 +138,10 @@ mod tests {
             read("gpu--b", json!({"slots": 3}), &[("b", 1)]),
             read("db--a", json!({"slots": 7}), &[]),
         ];
-        let mut past = Past::default();
-        past.note(&limits, Micros(0));
+        let mut history = History::default();
+        history.record(&limits, Micros(0));
         let numbers = |at: usize| {
-            let one = past.of(&limits[at].key)[0];
+            let one = history.get(&limits[at].key)[0];
             (one.in_use, one.slots, one.waiting)
         };
         assert_eq!([numbers(0), numbers(1)], [(3, 5, 3), (2, 2, 1)]);

@@ -13,138 +13,138 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::known::Known;
-use super::past::Past;
+use super::known::ObjectCache;
+use super::past::History;
 use super::watches::Live;
-use crate::cli::look::claims::decides_order;
-use crate::cli::look::limits::selects;
-use crate::cli::look::request::RequestRead;
+use crate::cli::look::claims::affects_order;
+use crate::cli::look::limits::has_namespace_selector;
+use crate::cli::look::request::RequestInfo;
 use crate::cli::look::snapshot::Snapshot;
 use crate::ledger::{LimitKey, Uid, Wait};
 
 /// The minimum interval between snapshots.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// The ratio of the delay after a snapshot to the CPU time spent building it.
-const PAUSE_FACTOR: u32 = 10;
+const DELAY_FACTOR: u32 = 10;
 /// The maximum interval between snapshots. Some output changes with time alone: a controller
 /// becomes unresponsive, or a rate limit refills.
-const PICTURE_EVERY: Duration = Duration::from_secs(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// How long the last snapshot is retained while no view is open.
-const KEPT_FOR: Duration = Duration::from_secs(3);
+const IDLE_TTL: Duration = Duration::from_secs(3);
 
 /// The cluster state at one point in time, with its history and staleness.
-pub(in crate::cli) struct Picture {
+pub(in crate::cli) struct LiveSnapshot {
     /// The objects and their ledger. Its time may be long past; see `staleness`.
-    pub(in crate::cli) snapshot: Snapshot,
+    pub(in crate::cli) cluster: Snapshot,
     /// `None` if the snapshot is fully live.
-    pub(in crate::cli) fault: Option<Fault>,
+    pub(in crate::cli) staleness: Option<Staleness>,
     /// The requests blocked by each limit.
     pub(in crate::cli) waits: BTreeMap<LimitKey, Wait>,
-    pub(in crate::cli) past: Past,
+    pub(in crate::cli) history: History,
     /// Advice to append to the messages of individual pods.
     pub(in crate::cli) advice: BTreeMap<Uid, String>,
 }
 
 /// The way in which a snapshot is out of date.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) enum Fault {
+pub(in crate::cli) enum Staleness {
     /// The whole snapshot is stale, for the given reason.
-    Old(String),
+    Stale(String),
     /// The watches of some kinds are failing. The snapshot's notes contain the errors.
-    Partly(String),
+    Partial(String),
 }
 
 /// Publishes snapshots from a background task, which is aborted on drop.
-pub(in crate::cli) struct Pictures {
-    newest: watch::Sender<Option<Arc<Picture>>>,
-    painter: JoinHandle<()>,
+pub(in crate::cli) struct SnapshotPublisher {
+    latest: watch::Sender<Option<Arc<LiveSnapshot>>>,
+    task: JoinHandle<()>,
 }
 
-impl Drop for Pictures {
+impl Drop for SnapshotPublisher {
     fn drop(&mut self) {
-        self.painter.abort();
+        self.task.abort();
     }
 }
 
-impl Pictures {
+impl SnapshotPublisher {
     /// Spawns the publisher task.
-    pub(in crate::cli) fn of(live: Arc<Live>) -> Self {
-        let newest = watch::Sender::default();
-        let painter = tokio::spawn(paint(live, newest.clone()));
-        Self { newest, painter }
+    pub(in crate::cli) fn spawn(live: Arc<Live>) -> Self {
+        let latest = watch::Sender::default();
+        let task = tokio::spawn(publish(live, latest.clone()));
+        Self { latest, task }
     }
 
     /// Returns a receiver for the latest snapshot and all later ones.
-    pub(in crate::cli) fn look(&self) -> watch::Receiver<Option<Arc<Picture>>> {
-        self.newest.subscribe()
+    pub(in crate::cli) fn subscribe(&self) -> watch::Receiver<Option<Arc<LiveSnapshot>>> {
+        self.latest.subscribe()
     }
 }
 
-async fn paint(live: Arc<Live>, newest: watch::Sender<Option<Arc<Picture>>>) {
+async fn publish(live: Arc<Live>, latest: watch::Sender<Option<Arc<LiveSnapshot>>>) {
     live.listed().await;
     let mut changed = live.changed.subscribe();
     changed.mark_changed();
     loop {
         // `changed` fails only after the watches have stopped.
-        let change = tokio::time::timeout(PICTURE_EVERY, changed.changed()).await;
+        let change = tokio::time::timeout(INTERVAL_MAX, changed.changed()).await;
         if let Ok(Err(_)) = change {
             return;
         }
-        let unseen = Instant::now();
-        while newest.receiver_count() == 0 {
-            tokio::time::sleep(PAUSE_MIN / 10).await;
+        let idle_since = Instant::now();
+        while latest.receiver_count() == 0 {
+            tokio::time::sleep(INTERVAL_MIN / 10).await;
             // Keep the next view from presenting an old snapshot as current.
-            if unseen.elapsed() > KEPT_FOR {
-                newest.send_replace(None);
+            if idle_since.elapsed() > IDLE_TTL {
+                latest.send_replace(None);
             }
         }
         changed.mark_unchanged();
-        let (live, newest) = (Arc::clone(&live), newest.clone());
-        let painted = tokio::task::spawn_blocking(move || {
-            let before = processor_time();
-            newest.send_replace(Some(Arc::new(Picture::of(&live))));
-            processor_time().saturating_sub(before)
+        let (live, latest) = (Arc::clone(&live), latest.clone());
+        let built = tokio::task::spawn_blocking(move || {
+            let before = cpu_time();
+            latest.send_replace(Some(Arc::new(LiveSnapshot::capture(&live))));
+            cpu_time().saturating_sub(before)
         });
-        let Ok(took) = painted.await else { return };
-        tokio::time::sleep(PAUSE_MIN.max(took * PAUSE_FACTOR)).await;
+        let Ok(took) = built.await else { return };
+        tokio::time::sleep(INTERVAL_MIN.max(took * DELAY_FACTOR)).await;
     }
 }
 
 /// Returns the CPU time of the current thread. Unlike wall time, it is not inflated on a busy
 /// machine.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID);
     time.map(Duration::from).unwrap_or_default()
 }
 
-impl Picture {
-    fn of(live: &Live) -> Self {
-        let mut rights = live.rights.clone();
-        let known = live.known.lock();
-        let fault = fault(&known);
-        let now = match &fault {
+impl LiveSnapshot {
+    fn capture(live: &Live) -> Self {
+        let mut visibility = live.visibility.clone();
+        let cache = live.cache.lock();
+        let staleness = staleness(&cache);
+        let now = match &staleness {
             // Freeze the clock, so that ages stop growing and stale data does not look current.
-            Some(Fault::Old(_)) => known.fresh,
-            Some(Fault::Partly(_)) | None => live.now(),
+            Some(Staleness::Stale(_)) => cache.fresh_at,
+            Some(Staleness::Partial(_)) | None => live.now(),
         };
-        let mut notes = match &fault {
-            Some(Fault::Old(why)) => vec![why.clone()],
-            Some(Fault::Partly(_)) => known.broken.values().cloned().collect(),
+        let mut notes = match &staleness {
+            Some(Staleness::Stale(reason)) => vec![reason.clone()],
+            Some(Staleness::Partial(_)) => cache.broken.values().cloned().collect(),
             None => Vec::new(),
         };
-        notes.append(&mut rights.notes);
-        rights.notes = notes;
-        let limits = known.limits_by(now);
-        let labels = known.labels.iter();
+        notes.append(&mut visibility.notes);
+        visibility.notes = notes;
+        let limits = cache.limits_at(now);
+        let labels = cache.labels.iter();
         let labels = labels.map(|((_, name), labels)| (name.clone(), labels.clone()));
         let labels = labels.collect();
-        let requests = requests(&known);
-        let (past, heard) = (known.past.clone(), known.more.heard.clone());
-        let advice = known.more.advice.clone();
-        let controllers = known.controllers.clone();
-        drop(known);
-        if rights.lacks_labels && limits.iter().any(selects) {
-            rights.notes.push(
+        let requests = requests(&cache);
+        let (history, events) = (cache.history.clone(), cache.details.events.clone());
+        let advice = cache.details.advice.clone();
+        let controllers = cache.controllers.clone();
+        drop(cache);
+        if visibility.lacks_labels && limits.iter().any(has_namespace_selector) {
+            visibility.notes.push(
                 "you do not have permission to read namespace labels, so requests from other namespaces may be missing for limits with a namespace selector"
                     .to_owned(),
             );
@@ -155,59 +155,62 @@ impl Picture {
         let leases = statuses.flat_map(|status| status.entries());
         let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
         let matters =
-            |it: &&Arc<RequestRead>| decides_order(&it.view) || !counted.contains(&it.view.uid);
+            |it: &&Arc<RequestInfo>| affects_order(&it.view) || !counted.contains(&it.view.uid);
         let views = requests.values().filter(matters);
         let views = views.map(|it| it.view.clone()).collect();
-        let snapshot = Snapshot {
+        let cluster = Snapshot {
             controllers,
-            rights,
+            visibility,
             requests,
-            heard,
+            events,
             ..Snapshot::of(limits, views, labels, now)
         };
         Self {
-            fault,
+            staleness,
             advice,
-            ..Self::new(snapshot, past)
+            ..Self::new(cluster, history)
         }
     }
 
     /// Returns the reasons why nothing is being granted in `namespace`, or in any namespace if it
     /// is `None`.
     pub(in crate::cli) fn warnings(&self, namespace: Option<&str>) -> Vec<String> {
-        let limits = self.snapshot.limits.keys();
-        let requests = self.snapshot.requests.values().map(|it| &it.view);
+        let limits = self.cluster.limits.keys();
+        let requests = self.cluster.requests.values().map(|it| &it.view);
         let waiting = requests.filter(|it| !it.is_gate_open());
-        let shown = limits.map(|it| it.namespace.as_str());
-        let shown = shown.chain(waiting.map(|it| it.namespace.as_str()));
-        let shown = shown.filter(|it| namespace.is_none_or(|selected| selected == *it));
-        self.snapshot.controllers.warnings(shown.chain(namespace))
+        let namespaces = limits.map(|it| it.namespace.as_str());
+        let namespaces = namespaces.chain(waiting.map(|it| it.namespace.as_str()));
+        let namespaces = namespaces.filter(|it| namespace.is_none_or(|selected| selected == *it));
+        self.cluster
+            .controllers
+            .warnings(namespaces.chain(namespace))
     }
 
-    pub(in crate::cli) fn new(snapshot: Snapshot, past: Past) -> Self {
+    pub(in crate::cli) fn new(cluster: Snapshot, history: History) -> Self {
         Self {
-            waits: snapshot.ledger.waits(),
-            snapshot,
-            fault: None,
+            waits: cluster.ledger.waits(),
+            cluster,
+            staleness: None,
             advice: BTreeMap::new(),
-            past,
+            history,
         }
     }
 }
 
-fn fault(known: &Known) -> Option<Fault> {
-    if let Some(why) = known.stopped() {
-        return Some(Fault::Old(why));
+fn staleness(cache: &ObjectCache) -> Option<Staleness> {
+    if let Some(reason) = cache.stale_reason() {
+        return Some(Staleness::Stale(reason));
     }
-    let broken: Vec<&str> = known.broken.keys().copied().collect();
-    (!broken.is_empty()).then(|| Fault::Partly(format!("{} may be out of date", broken.join(", "))))
+    let broken: Vec<&str> = cache.broken.keys().copied().collect();
+    (!broken.is_empty())
+        .then(|| Staleness::Partial(format!("{} may be out of date", broken.join(", "))))
 }
 
-fn requests(known: &Known) -> BTreeMap<Uid, Arc<RequestRead>> {
+fn requests(cache: &ObjectCache) -> BTreeMap<Uid, Arc<RequestInfo>> {
     // Watched pods come after individually read ones, so that their newer versions win.
-    let all = known.more.others().chain(known.pods.values());
-    let all = all.chain(known.claims.values());
-    let all = all.chain(known.jobs.values());
+    let all = cache.details.unmanaged().chain(cache.pods.values());
+    let all = all.chain(cache.claims.values());
+    let all = all.chain(cache.jobs.values());
     all.map(|it| (it.view.uid.clone(), Arc::clone(it)))
         .collect()
 }

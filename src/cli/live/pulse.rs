@@ -9,50 +9,50 @@ use kube::Client;
 use tokio::sync::watch::Sender;
 use tokio::time::{sleep, timeout};
 
-use super::known::Shared;
+use super::known::SharedCache;
 use crate::cli::refusal;
 use crate::client::ServerClock;
 use crate::ledger::Micros;
 
 /// The interval between probes.
-const EVERY: Duration = Duration::from_secs(4);
+const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// The timeout of one probe.
-const WITHIN: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Probes the API server periodically and records outages in the cache. Signals `restart` on
 /// recovery, so that the watches reconnect.
-pub(super) async fn watch(
+pub(super) async fn monitor(
     client: Client,
     clock: ServerClock,
-    known: Shared,
+    cache: SharedCache,
     changed: Sender<()>,
-    again: Sender<()>,
+    restart: Sender<()>,
 ) {
     loop {
-        sleep(EVERY).await;
-        let asked = Micros(clock.micros());
-        let silence = silence(&client).await;
-        let (was_silent, is_silent) = {
-            let mut known = known.lock();
-            let was_silent = known.silence.is_some();
-            known.hear(asked, silence);
-            (was_silent, known.silence.is_some())
+        sleep(PROBE_INTERVAL).await;
+        let sent_at = Micros(clock.micros());
+        let probe = probe(&client).await;
+        let (was_down, is_down) = {
+            let mut cache = cache.lock();
+            let was_down = cache.probe_error.is_some();
+            cache.record_probe(sent_at, probe);
+            (was_down, cache.probe_error.is_some())
         };
-        if was_silent && !is_silent {
-            again.send_replace(());
+        if was_down && !is_down {
+            restart.send_replace(());
         }
-        if was_silent != is_silent {
+        if was_down != is_down {
             changed.send_replace(());
         }
     }
 }
 
 /// Probes the server once and returns the error, if any. A 4xx status still counts as a response.
-async fn silence(client: &Client) -> Option<String> {
-    match timeout(WITHIN, client.apiserver_version()).await {
+async fn probe(client: &Client) -> Option<String> {
+    match timeout(PROBE_TIMEOUT, client.apiserver_version()).await {
         Ok(Ok(_)) => None,
         Ok(Err(kube::Error::Api(status))) if status.code < 500 => None,
-        Ok(Err(error)) => Some(refusal::said(&error)),
-        Err(_) => Some(format!("timed out after {} s", WITHIN.as_secs())),
+        Ok(Err(error)) => Some(refusal::describe(&error)),
+        Err(_) => Some(format!("timed out after {} s", PROBE_TIMEOUT.as_secs())),
     }
 }

@@ -5,24 +5,24 @@ use crate::cli::look::{limits, rows};
 use crate::ledger::{LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.
-pub(in crate::cli) fn taken(limit: &LimitObject) -> u64 {
+pub(in crate::cli) fn unavailable(limit: &LimitObject) -> u64 {
     let outside = limit.counted_outside().map_or(0, |outside| outside.units);
     rows::used(limit).saturating_add(outside)
 }
 
 /// A limit or lock, and the time at which it was observed.
-pub(in crate::cli) struct Seen {
+pub(in crate::cli) struct ObservedLimit {
     limit: LimitObject,
     at: Micros,
 }
 
-impl Seen {
+impl ObservedLimit {
     pub(in crate::cli) fn new(limit: LimitObject, at: Micros) -> Self {
         Self { limit, at }
     }
 
     /// Returns the limit, refilled up to `now`.
-    pub(in crate::cli) fn by(&self, now: Micros) -> LimitObject {
-        limits::later(self.limit.clone(), now.since(self.at))
+    pub(in crate::cli) fn as_of(&self, now: Micros) -> LimitObject {
+        limits::advance(self.limit.clone(), now.since(self.at))
     }
 }

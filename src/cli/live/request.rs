@@ -5,19 +5,19 @@
 
 use serde::Serialize;
 
-use super::picture::Picture;
-use super::rates::taken;
+use super::picture::LiveSnapshot;
+use super::rates::unavailable;
 use super::request_row::{self, RequestRow};
-use crate::cli::look::explain::{self, Answer, State};
-use crate::cli::look::request::RequestRead;
+use crate::cli::look::explain::{self, Explanation, State};
+use crate::cli::look::request::RequestInfo;
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// The details of one pod, claim or Job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct Why {
+pub(in crate::cli) struct RequestDetail {
     /// The full explanation, as printed by `sluice why`.
     #[serde(flatten)]
-    pub(in crate::cli) answer: Answer,
+    pub(in crate::cli) answer: Explanation,
     /// The state, as a predicate to follow the name: `has been waiting for 40m`.
     pub(in crate::cli) how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,7 +31,7 @@ pub(in crate::cli) struct Why {
     pub(in crate::cli) holders: Vec<RequestRow>,
 }
 
-impl Why {
+impl RequestDetail {
     /// Returns a headline such as `Pod render/frames-1 has been waiting for 40m`.
     pub(in crate::cli) fn headline(&self) -> String {
         let answer = &self.answer;
@@ -42,15 +42,15 @@ impl Why {
     }
 }
 
-pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
-    let mut answer = explain::answer(read, &picture.snapshot);
-    let (how, _) = explain::how(&answer, picture.snapshot.now, read);
-    let lacking = lacking(picture, read, answer.reason());
-    let (brief, holders) = lacking.unwrap_or_default();
-    let advice = picture.advice.get(&read.view.uid);
+pub(super) fn request_detail(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestDetail {
+    let mut answer = explain::explain(read, &snapshot.cluster);
+    let (how, _) = explain::describe_state(&answer, snapshot.cluster.now, read);
+    let shortfall = shortfall(snapshot, read, answer.reason());
+    let (brief, holders) = shortfall.unwrap_or_default();
+    let advice = snapshot.advice.get(&read.view.uid);
     let advice = advice.filter(|_| answer.state == State::Waiting);
     answer.message.push_str(advice.map_or("", String::as_str));
-    Why {
+    RequestDetail {
         how,
         owner: read.owner.clone().or_else(|| read.holder.clone()),
         brief,
@@ -62,16 +62,16 @@ pub(super) fn why(picture: &Picture, read: &RequestRead) -> Why {
 
 /// Returns a summary of the capacity that a request is waiting for, and its current holders.
 /// Returns `None` for other wait reasons and for rate limits.
-fn lacking(
-    picture: &Picture,
-    read: &RequestRead,
+fn shortfall(
+    snapshot: &LiveSnapshot,
+    read: &RequestInfo,
     reason: Reason,
 ) -> Option<(Vec<String>, Vec<RequestRow>)> {
-    let (ledger, uid) = (&picture.snapshot.ledger, &read.view.uid);
-    let told = ledger.told(uid, |limit| !picture.snapshot.is_partly_read(limit))?;
-    let is_shortfall = told.reason() == reason && reason.is_capacity();
-    let key = told.limit.filter(|_| is_shortfall)?;
-    let limit = picture.snapshot.limits.get(&key)?;
+    let (ledger, uid) = (&snapshot.cluster.ledger, &read.view.uid);
+    let status = ledger.told(uid, |limit| !snapshot.cluster.is_partly_read(limit))?;
+    let is_shortfall = status.reason() == reason && reason.is_capacity();
+    let key = status.limit.filter(|_| is_shortfall)?;
+    let limit = snapshot.cluster.limits.get(&key)?;
     let spec = limit.spec.read().filter(|spec| spec.decay.is_none())?;
     let (_, amount) = ledger.demand(uid).into_iter().find(|it| it.0 == key)?;
     let name = match key.namespace == read.view.namespace {
@@ -84,22 +84,26 @@ fn lacking(
         (LimitKind::Limit, slots) => format!("waiting for {slots} slots of {name}"),
     }];
     if key.kind == LimitKind::Limit {
-        brief.push(format!("{} of {} in use", taken(limit), spec.capacity));
+        brief.push(format!(
+            "{} of {} in use",
+            unavailable(limit),
+            spec.capacity
+        ));
     }
     if reason == Reason::SlotsReserved {
-        brief.push(told.brief);
+        brief.push(status.brief);
     }
-    brief.extend(place(picture, &key, read));
-    Some((brief, request_row::holders(picture, limit)))
+    brief.extend(queue_position(snapshot, &key, read));
+    Some((brief, request_row::holders(snapshot, limit)))
 }
 
 /// Describes the request's queue position, if the whole queue is visible.
-fn place(picture: &Picture, limit: &LimitKey, read: &RequestRead) -> Option<String> {
-    let waiters = picture.snapshot.ledger.waiters(limit);
+fn queue_position(snapshot: &LiveSnapshot, limit: &LimitKey, read: &RequestInfo) -> Option<String> {
+    let waiters = snapshot.cluster.ledger.waiters(limit);
     let own = waiters.iter().find(|it| it.uid == read.view.uid)?;
     let position = own
         .position
-        .filter(|_| !picture.snapshot.is_partly_read(limit))?;
+        .filter(|_| !snapshot.cluster.is_partly_read(limit))?;
     Some(match position.saturating_sub(1) {
         0 => "next in the queue".to_owned(),
         1 => "1 request is ahead in the queue".to_owned(),

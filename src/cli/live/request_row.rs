@@ -5,12 +5,14 @@
 
 use serde::Serialize;
 
-use super::picture::Picture;
-use crate::cli::look::request::RequestRead;
+use super::picture::LiveSnapshot;
+use crate::cli::look::request::RequestInfo;
 use crate::cli::look::rows;
-use crate::cli::look::told::told;
+use crate::cli::look::told::request_status;
 use crate::cli::look::words::{self, Time};
-use crate::ledger::{Amount, LimitKey, LimitObject, RequestPhase, RequestState, Told, Waiter};
+use crate::ledger::{
+    Amount, LimitKey, LimitObject, RequestPhase, RequestState, RequestStatus, Waiter,
+};
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
 pub(in crate::cli) const ROWS_MAX: usize = 200;
@@ -51,7 +53,7 @@ pub(in crate::cli) struct RequestRow {
 }
 
 impl RequestRow {
-    fn of(read: &RequestRead) -> Self {
+    fn of(read: &RequestInfo) -> Self {
         let view = &read.view;
         Self {
             kind: view.kind().word(),
@@ -77,10 +79,10 @@ impl RequestRow {
 }
 
 /// Returns the holders of a limit or lock, oldest first.
-pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow> {
-    let mut people: Vec<(RequestRow, Amount, bool)> = Vec::new();
+pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<RequestRow> {
+    let mut groups: Vec<(RequestRow, Amount, bool)> = Vec::new();
     for (lease, adopted) in rows::leases(limit) {
-        let read = picture.snapshot.requests.get(&lease.uid);
+        let read = snapshot.cluster.requests.get(&lease.uid);
         let owner = read.and_then(|read| read.owner.clone());
         let (slots, mode) = parts(lease.amount);
         let joins = |(last, amount, found): &&mut (RequestRow, Amount, bool)| {
@@ -90,14 +92,14 @@ pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow>
                 && *amount == lease.amount
                 && *found == adopted
         };
-        if let Some((last, ..)) = people.last_mut().filter(joins) {
+        if let Some((last, ..)) = groups.last_mut().filter(joins) {
             last.add(slots);
             continue;
         }
-        if people.len() >= ROWS_MAX {
+        if groups.len() >= ROWS_MAX {
             break;
         }
-        let person = RequestRow {
+        let row = RequestRow {
             kind: lease.kind.word(),
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
@@ -109,9 +111,9 @@ pub(super) fn holders(picture: &Picture, limit: &LimitObject) -> Vec<RequestRow>
             note: adopted.then(|| "adopted, exceeds capacity".to_owned()),
             ..RequestRow::default()
         };
-        people.push((person, lease.amount, adopted));
+        groups.push((row, lease.amount, adopted));
     }
-    people.into_iter().map(|(person, ..)| person).collect()
+    groups.into_iter().map(|(row, ..)| row).collect()
 }
 
 /// Splits an amount into a slot count or a lock mode.
@@ -121,44 +123,46 @@ fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
 }
 
 /// Returns the requests waiting for a limit or lock, or for its per-worker limits, in queue order.
-pub(super) fn queue(picture: &Picture, limit: &LimitKey) -> Vec<RequestRow> {
-    let waiters = picture.snapshot.ledger.waiters(limit);
-    let mut people: Vec<(RequestRow, &Waiter, Option<usize>)> = Vec::new();
+pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow> {
+    let waiters = snapshot.cluster.ledger.waiters(limit);
+    let mut groups: Vec<(RequestRow, &Waiter, Option<usize>)> = Vec::new();
     for waiter in &waiters {
-        let Some(read) = picture.snapshot.requests.get(&waiter.uid) else {
+        let Some(read) = snapshot.cluster.requests.get(&waiter.uid) else {
             continue;
         };
         let (slots, mode) = waiter.amount.map(parts).unwrap_or_default();
-        let partly = picture.snapshot.is_partly_read(&waiter.limit);
+        let partly = snapshot.cluster.is_partly_read(&waiter.limit);
         let position = waiter.position.filter(|_| !partly);
         let joins = |(last, first, _): &&mut (RequestRow, &Waiter, Option<usize>)| {
-            last.owner.is_some() && last.owner == read.owner && are_alike(first, waiter)
+            last.owner.is_some() && last.owner == read.owner && can_merge(first, waiter)
         };
-        if let Some((last, _, until)) = people.last_mut().filter(joins) {
+        if let Some((last, _, until)) = groups.last_mut().filter(joins) {
             last.add(slots);
             *until = position;
             continue;
         }
-        if people.len() >= ROWS_MAX {
+        if groups.len() >= ROWS_MAX {
             break;
         }
-        let told = told(&picture.snapshot, &waiter.uid).unwrap_or_else(Told::just_come);
-        let says_more = told.phase() == RequestPhase::Waiting && !told.reason().is_capacity();
-        let person = RequestRow {
+        let status =
+            request_status(&snapshot.cluster, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
+        let has_other_cause =
+            status.phase() == RequestPhase::Waiting && !status.reason().is_capacity();
+        let row = RequestRow {
             slots,
             mode,
             place: position.map(|it| it.to_string()),
             note: note(waiter, limit),
-            message: says_more.then_some(told.message),
+            message: has_other_cause.then_some(status.message),
             ..RequestRow::of(read)
         };
-        people.push((person, waiter, position));
+        groups.push((row, waiter, position));
     }
-    let rows = people.into_iter().map(|(mut person, _, until)| {
-        if let (Some(from), Some(until), true) = (&person.place, until, person.count > 1) {
-            person.place = Some(format!("{from}–{until}"));
+    let rows = groups.into_iter().map(|(mut row, _, until)| {
+        if let (Some(from), Some(until), true) = (&row.place, until, row.count > 1) {
+            row.place = Some(format!("{from}–{until}"));
         }
-        person
+        row
     });
     rows.collect()
 }
@@ -172,7 +176,7 @@ fn note(waiter: &Waiter, limit: &LimitKey) -> Option<String> {
 }
 
 /// Returns whether two requests are waiting for the same thing for the same reason.
-fn are_alike(left: &Waiter, right: &Waiter) -> bool {
+fn can_merge(left: &Waiter, right: &Waiter) -> bool {
     let reason = |it: &Waiter| match &it.state {
         RequestState::Waiting(cause) => cause.clone().filter(|cause| !cause.code().is_capacity()),
         RequestState::Granting | RequestState::Aborting | RequestState::Held => None,
@@ -186,8 +190,10 @@ fn are_alike(left: &Waiter, right: &Waiter) -> bool {
 }
 
 /// Returns the row of a search result, including its state.
-pub(super) fn found(picture: &Picture, read: &RequestRead) -> RequestRow {
-    let waits = || told(&picture.snapshot, &read.view.uid).unwrap_or_else(Told::just_come);
+pub(super) fn found(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestRow {
+    let waits = || {
+        request_status(&snapshot.cluster, &read.view.uid).unwrap_or_else(RequestStatus::just_come)
+    };
     RequestRow {
         state: Some(match read.view.is_gate_open() {
             true => read.phase.clone(),

@@ -2,38 +2,38 @@
 
 use serde::Serialize;
 
-use super::lines::{Line, line, workers};
-use super::picture::Picture;
+use super::lines::{LiveLimitRow, limit_row, workers};
+use super::picture::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use crate::cli::look::kind;
-use crate::cli::look::request::{self, RequestRead};
+use crate::cli::look::request::{self, RequestInfo};
 use crate::cli::look::workload::Workload;
 use crate::ledger::{LimitObject, Name};
 
 /// The results of a search.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Matches {
-    pub(in crate::cli) limits: Vec<Line>,
+    pub(in crate::cli) limits: Vec<LiveLimitRow>,
     pub(in crate::cli) requests: Vec<RequestRow>,
     /// Whether the results were truncated.
     pub(in crate::cli) more: bool,
 }
 
 /// Finds objects whose name contains `text`, ignoring case. Waiting requests come first.
-pub(super) fn found(picture: &Picture, text: &str, namespace: Option<&str>) -> Matches {
-    let wanted = spellings(text);
+pub(super) fn search(snapshot: &LiveSnapshot, text: &str, namespace: Option<&str>) -> Matches {
+    let wanted = query_forms(text);
     let has = |names: &[String]| {
         let mut names = names.iter().map(|it| it.to_lowercase());
         names.any(|name| wanted.iter().any(|it| name.contains(it)))
     };
-    let is_shown = |of: &Name| namespace.is_none_or(|it| it == of.as_str());
-    let limits = picture.snapshot.limits.values();
+    let in_scope = |of: &Name| namespace.is_none_or(|it| it == of.as_str());
+    let limits = snapshot.cluster.limits.values();
     let mut limits: Vec<&LimitObject> = limits
-        .filter(|it| is_shown(&it.key.namespace) && has(&names_of_limit(it)))
+        .filter(|it| in_scope(&it.key.namespace) && has(&names_of_limit(it)))
         .collect();
-    let requests = picture.snapshot.requests.values().map(|it| &**it);
-    let mut requests: Vec<&RequestRead> = requests
-        .filter(|it| is_shown(&it.view.namespace) && has(&names(it)))
+    let requests = snapshot.cluster.requests.values().map(|it| &**it);
+    let mut requests: Vec<&RequestInfo> = requests
+        .filter(|it| in_scope(&it.view.namespace) && has(&names(it)))
         .collect();
     requests.sort_by_key(|it| {
         let view = &it.view;
@@ -42,11 +42,13 @@ pub(super) fn found(picture: &Picture, text: &str, namespace: Option<&str>) -> M
     let more = limits.len().max(requests.len()) > ROWS_MAX;
     limits.truncate(ROWS_MAX);
     requests.truncate(ROWS_MAX);
-    let workers = workers(picture);
-    let limits = limits.into_iter().map(|it| line(picture, it, &workers));
+    let workers = workers(snapshot);
+    let limits = limits
+        .into_iter()
+        .map(|it| limit_row(snapshot, it, &workers));
     let requests = requests
         .into_iter()
-        .map(|it| request_row::found(picture, it));
+        .map(|it| request_row::found(snapshot, it));
     Matches {
         limits: limits.collect(),
         requests: requests.collect(),
@@ -56,16 +58,16 @@ pub(super) fn found(picture: &Picture, text: &str, namespace: Option<&str>) -> M
 
 /// Returns the query and, if it names a kind, its canonical form: `deploy/web` for
 /// `deployment.apps/web`.
-fn spellings(text: &str) -> Vec<String> {
+fn query_forms(text: &str) -> Vec<String> {
     let request = || {
-        let (kind, name) = request::spelled(text)?;
+        let (kind, name) = request::parse_name(text)?;
         Some(format!("{}/{name}", kind?.word()))
     };
     let limit = || {
         let (kind, name) = text.split_once('/')?;
-        Some(format!("{}/{name}", kind::spelled(kind)?.word()))
+        Some(format!("{}/{name}", kind::parse(kind)?.word()))
     };
-    let workload = Workload::spelled(text).map(|it| it.short());
+    let workload = Workload::parse(text).map(|it| it.short());
     let other = workload.or_else(request).or_else(limit);
     let all = std::iter::once(text.to_owned()).chain(other);
     all.map(|it| it.to_lowercase()).collect()
@@ -80,7 +82,7 @@ fn names_of_limit(limit: &LimitObject) -> [String; 2] {
 }
 
 /// Returns the searchable names of a request and its owner.
-fn names(read: &RequestRead) -> Vec<String> {
+fn names(read: &RequestInfo) -> Vec<String> {
     let view = &read.view;
     let mut names = vec![
         format!("{}/{}", view.namespace, view.name),

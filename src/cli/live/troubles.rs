@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::picture::Picture;
+use super::picture::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
-use crate::cli::look::controllers::{Pulse, is_idle};
-use crate::cli::look::events::REFUSALS;
+use crate::cli::look::controllers::{ControllerHealth, is_controller_absent};
+use crate::cli::look::events::REJECTION_REASONS;
 use crate::cli::look::remedy;
-use crate::cli::look::target::anywhere;
-use crate::cli::look::told::told;
+use crate::cli::look::target::qualified_args;
+use crate::cli::look::told::request_status;
 use crate::cli::look::words::Time;
-use crate::ledger::{Condition, LimitKey, LimitObject, Name, Reason, Trouble};
+use crate::ledger::{BlockedRequests, Condition, LimitKey, LimitObject, Name, Reason};
 
 /// The subject of the problem that no controller is responding.
-const EVERYTHING: &str = "All waiting requests";
+const ALL_REQUESTS: &str = "All waiting requests";
 
 /// A problem that persists until a user acts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct TroubleRow {
+pub(in crate::cli) struct ProblemRow {
     pub(in crate::cli) who: String,
     /// The first affected request, or the affected limit.
     pub(in crate::cli) first: RequestRow,
@@ -30,40 +30,40 @@ pub(in crate::cli) struct TroubleRow {
 }
 
 /// Returns all problems. Requests come before limits, longest wait first.
-pub(super) fn troubles(picture: &Picture, namespace: Option<&str>) -> Vec<TroubleRow> {
-    let mut stuck = picture.snapshot.ledger.troubles();
-    stuck.extend(refused(picture));
+pub(super) fn problems(snapshot: &LiveSnapshot, namespace: Option<&str>) -> Vec<ProblemRow> {
+    let mut stuck = snapshot.cluster.ledger.troubles();
+    stuck.extend(rejected(snapshot));
     stuck.retain(|it| namespace.is_none_or(|of| of == it.namespace.as_str()));
     stuck.sort_by_key(|it| it.since);
-    let of_all = unanswered(picture, namespace).into_iter();
+    let global = unresponsive_controller(snapshot, namespace).into_iter();
     let groups = stuck
         .iter()
         .take(ROWS_MAX)
-        .filter_map(|it| trouble(picture, it));
-    let limits = picture.snapshot.limits.values();
+        .filter_map(|it| request_problem(snapshot, it));
+    let limits = snapshot.cluster.limits.values();
     let limits = limits.filter(|it| namespace.is_none_or(|of| of == it.key.namespace.as_str()));
     // If requests are blocked by a quarantined limit, their row already suggests the fix.
-    let is_told = |key: &LimitKey| stuck.iter().any(|it| it.limit.as_ref() == Some(key));
-    let frozen = limits.clone().filter(|it| !is_told(&it.key));
-    let frozen = frozen.filter_map(|it| limit(picture, it));
+    let is_reported = |key: &LimitKey| stuck.iter().any(|it| it.limit.as_ref() == Some(key));
+    let quarantined = limits.clone().filter(|it| !is_reported(&it.key));
+    let quarantined = quarantined.filter_map(|it| limit(snapshot, it));
     let unguarded = limits.filter_map(unguarded).take(1);
-    let all = of_all.chain(groups).chain(unguarded).chain(frozen);
+    let all = global.chain(groups).chain(unguarded).chain(quarantined);
     all.take(ROWS_MAX).collect()
 }
 
 /// Groups the requests whose updates the API server rejects, based on their latest events. The
 /// ledger cannot detect these.
-fn refused(picture: &Picture) -> impl Iterator<Item = Trouble> {
-    let mut groups: BTreeMap<(&Name, Reason), Trouble> = BTreeMap::new();
-    let requests = picture.snapshot.requests.values().map(|it| &it.view);
+fn rejected(snapshot: &LiveSnapshot) -> impl Iterator<Item = BlockedRequests> {
+    let mut groups: BTreeMap<(&Name, Reason), BlockedRequests> = BTreeMap::new();
+    let requests = snapshot.cluster.requests.values().map(|it| &it.view);
     for view in requests.filter(|it| !it.is_gate_open()) {
-        let said = picture.snapshot.said(&view.uid);
-        let reason = said.map(|it| Reason::parse(&it.0));
-        let Some(reason) = reason.filter(|it| REFUSALS.contains(it)) else {
+        let reported = snapshot.cluster.reported_status(&view.uid);
+        let reason = reported.map(|it| Reason::parse(&it.0));
+        let Some(reason) = reason.filter(|it| REJECTION_REASONS.contains(it)) else {
             continue;
         };
         let group = groups.entry((&view.namespace, reason));
-        let group = group.or_insert_with(|| Trouble::of(view, reason.as_str(), None));
+        let group = group.or_insert_with(|| BlockedRequests::of(view, reason.as_str(), None));
         group.add(view);
     }
     groups.into_values()
@@ -71,25 +71,25 @@ fn refused(picture: &Picture) -> impl Iterator<Item = Trouble> {
 
 /// Returns the problem of a limit that is quarantined, or that is overcommitted and has waiting
 /// requests.
-fn limit(picture: &Picture, object: &LimitObject) -> Option<TroubleRow> {
+fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Option<ProblemRow> {
     let key = &object.key;
-    if let Some(frozen) = condition(object, "Quarantined") {
+    if let Some(quarantined) = condition(object, "Quarantined") {
         let command = match object.set_aside {
-            Some(_) => format!("sluice quarantine {} --end", anywhere(key)),
-            None => format!("sluice get {}", anywhere(key)),
+            Some(_) => format!("sluice quarantine {} --end", qualified_args(key)),
+            None => format!("sluice get {}", qualified_args(key)),
         };
-        return Some(of_limit(object, frozen, command));
+        return Some(of_limit(object, quarantined, command));
     }
-    let full = condition(object, "OverCommitted").filter(|_| picture.waits.contains_key(key))?;
-    let command = format!("sluice holders {}", anywhere(key));
+    let full = condition(object, "OverCommitted").filter(|_| snapshot.waits.contains_key(key))?;
+    let command = format!("sluice holders {}", qualified_args(key));
     Some(of_limit(object, full, command))
 }
 
 /// Returns the problem of missing admission policies. Every limit has this condition, so it is
 /// reported only once.
-fn unguarded(object: &LimitObject) -> Option<TroubleRow> {
+fn unguarded(object: &LimitObject) -> Option<ProblemRow> {
     let missing = condition(object, "Unguarded")?;
-    Some(TroubleRow {
+    Some(ProblemRow {
         who: "All limits".to_owned(),
         ..of_limit(object, missing, "sluice check".to_owned())
     })
@@ -101,9 +101,9 @@ fn condition<'a>(limit: &'a LimitObject, kind: &str) -> Option<&'a Condition> {
     conditions.get(kind).filter(|it| it.holds)
 }
 
-fn of_limit(object: &LimitObject, condition: &Condition, command: String) -> TroubleRow {
+fn of_limit(object: &LimitObject, condition: &Condition, command: String) -> ProblemRow {
     let key = &object.key;
-    TroubleRow {
+    ProblemRow {
         who: key.to_string(),
         first: RequestRow {
             kind: key.kind.word(),
@@ -118,26 +118,26 @@ fn of_limit(object: &LimitObject, condition: &Condition, command: String) -> Tro
     }
 }
 
-fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
-    let first = picture.snapshot.requests.get(&group.first)?;
-    let told = told(&picture.snapshot, &group.first)?;
-    if is_idle(told.reason()) {
+fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<ProblemRow> {
+    let first = snapshot.cluster.requests.get(&group.first)?;
+    let status = request_status(&snapshot.cluster, &group.first)?;
+    if is_controller_absent(status.reason()) {
         // This affects every request, so it is reported only once.
         return None;
     }
-    let person = request_row::found(picture, first);
+    let row = request_row::found(snapshot, first);
     let who = match group.requests {
-        1 => format!("{} {}/{}", person.kind, person.namespace, person.name),
+        1 => format!("{} {}/{}", row.kind, row.namespace, row.name),
         many => format!("{many} pods and claims in {}", group.namespace),
     };
-    let helps = remedy::command(told.reason(), &group.first, &picture.snapshot);
-    let explains = || format!("sluice why {} -n {}", person.short(), person.namespace);
-    Some(TroubleRow {
+    let suggestion = remedy::command(status.reason(), &group.first, &snapshot.cluster);
+    let fallback = || format!("sluice why {} -n {}", row.short(), row.namespace);
+    Some(ProblemRow {
         who,
-        command: helps.unwrap_or_else(explains),
-        reason: told.reason.into_owned(),
-        message: told.message,
-        first: person,
+        command: suggestion.unwrap_or_else(fallback),
+        reason: status.reason.into_owned(),
+        message: status.message,
+        first: row,
     })
 }
 
@@ -145,21 +145,21 @@ fn trouble(picture: &Picture, group: &Trouble) -> Option<TroubleRow> {
 /// health is unknown.
 ///
 /// A known outage is displayed as a warning above every view instead ([`LiveSnapshot::warnings`]).
-fn unanswered(picture: &Picture, namespace: Option<&str>) -> Option<TroubleRow> {
-    let snapshot = &picture.snapshot;
-    let waiting = snapshot.requests.values().filter(|read| {
+fn unresponsive_controller(picture: &LiveSnapshot, namespace: Option<&str>) -> Option<ProblemRow> {
+    let cluster = &picture.cluster;
+    let waiting = cluster.requests.values().filter(|read| {
         let of = read.view.namespace.as_str();
         !read.view.is_gate_open()
             && namespace.is_none_or(|it| it == of)
-            && snapshot.controllers.of(of) == Pulse::Unknown
+            && cluster.controllers.health_of(of) == ControllerHealth::Unknown
     });
     let first = waiting.min_by_key(|it| it.view.arrival)?;
-    let told = told(snapshot, &first.view.uid)?;
-    (told.reason() == Reason::NoController).then(|| TroubleRow {
-        who: EVERYTHING.to_owned(),
+    let status = request_status(cluster, &first.view.uid)?;
+    (status.reason() == Reason::NoController).then(|| ProblemRow {
+        who: ALL_REQUESTS.to_owned(),
         command: "sluice check".to_owned(),
         first: request_row::found(picture, first),
-        reason: told.reason.into_owned(),
-        message: told.message,
+        reason: status.reason.into_owned(),
+        message: status.message,
     })
 }

@@ -3,35 +3,35 @@
 
 use serde::Serialize;
 
-use super::lines::{Line, line, lines, workers};
+use super::lines::{LiveLimitRow, limit_row, limit_rows, workers};
 use super::past::Sample;
-use super::picture::Picture;
-use super::request::{Why, why};
+use super::picture::LiveSnapshot;
+use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
-use super::search::{Matches, found};
-use super::troubles::{TroubleRow, troubles};
+use super::search::{Matches, search};
+use super::troubles::{ProblemRow, problems};
 use crate::cli::look::remedy::set_slots;
-use crate::cli::look::request::{self, RequestRead};
+use crate::cli::look::request::{self, RequestInfo};
 use crate::cli::look::rows;
-use crate::cli::look::target::anywhere;
+use crate::cli::look::target::qualified_args;
 use crate::cli::look::words::Time;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
 /// The location that a view displays.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::cli) enum Subject {
+pub(in crate::cli) enum Route {
     /// All limits and locks.
     #[default]
     All,
     Limit(LimitKey),
     Request(HolderKind, Name, Name),
     /// A search for objects whose name contains this string.
-    Found(String),
+    Search(String),
 }
 
-impl Subject {
+impl Route {
     /// Returns the route of one object. `kind` is `limit`, `lock`, `pod`, `claim` or `job`.
-    pub(in crate::cli) fn one(kind: &str, namespace: &str, name: &str) -> Option<Self> {
+    pub(in crate::cli) fn object(kind: &str, namespace: &str, name: &str) -> Option<Self> {
         let limit = |kind| {
             let name = name.replace(':', SEGMENT_SEPARATOR);
             Self::Limit(LimitKey::new(kind, namespace.into(), name.into()))
@@ -54,7 +54,7 @@ impl Subject {
 pub(in crate::cli) enum View {
     All(All),
     Limit(Box<Limit>),
-    Why(Box<Why>),
+    Why(Box<RequestDetail>),
     Found(Matches),
     /// The object does not exist, or no longer exists.
     Gone {
@@ -69,8 +69,8 @@ pub(in crate::cli) struct All {
     pub(in crate::cli) waiting: usize,
     /// The time at which the oldest of these requests started waiting.
     pub(in crate::cli) since: Option<Time>,
-    pub(in crate::cli) trouble: Vec<TroubleRow>,
-    pub(in crate::cli) limits: Vec<Line>,
+    pub(in crate::cli) trouble: Vec<ProblemRow>,
+    pub(in crate::cli) limits: Vec<LiveLimitRow>,
     /// The number of limits and locks omitted because of [`ROWS_MAX`].
     pub(in crate::cli) more: usize,
 }
@@ -79,13 +79,13 @@ pub(in crate::cli) struct All {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Limit {
     #[serde(flatten)]
-    pub(in crate::cli) line: Line,
+    pub(in crate::cli) line: LiveLimitRow,
     /// The message of the `Ready` condition, if the limit is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
     pub(in crate::cli) past: Vec<Sample>,
     /// The per-worker limits of a family.
-    pub(in crate::cli) workers: Vec<Line>,
+    pub(in crate::cli) workers: Vec<LiveLimitRow>,
     pub(in crate::cli) holders: Vec<RequestRow>,
     pub(in crate::cli) queue: Vec<RequestRow>,
     /// Commands that modify the limit, as (description, command).
@@ -93,21 +93,25 @@ pub(in crate::cli) struct Limit {
 }
 
 /// Builds the view for a route. If `namespace` is set, lists are restricted to that namespace.
-pub(in crate::cli) fn view(picture: &Picture, asked: &Subject, namespace: Option<&str>) -> View {
-    match asked {
-        Subject::All => View::All(all(picture, namespace)),
-        Subject::Found(text) => View::Found(found(picture, text, namespace)),
-        Subject::Limit(key) => match picture.snapshot.limits.get(key) {
-            Some(object) => View::Limit(Box::new(limit(picture, object))),
+pub(in crate::cli) fn view(
+    snapshot: &LiveSnapshot,
+    route: &Route,
+    namespace: Option<&str>,
+) -> View {
+    match route {
+        Route::All => View::All(all(snapshot, namespace)),
+        Route::Search(text) => View::Found(search(snapshot, text, namespace)),
+        Route::Limit(key) => match snapshot.cluster.limits.get(key) {
+            Some(object) => View::Limit(Box::new(limit(snapshot, object))),
             None => gone(&key.to_string()),
         },
-        Subject::Request(kind, namespace, name) => {
-            let is_it = |it: &&std::sync::Arc<RequestRead>| {
+        Route::Request(kind, namespace, name) => {
+            let is_match = |it: &&std::sync::Arc<RequestInfo>| {
                 let view = &it.view;
                 view.kind() == *kind && view.namespace == *namespace && view.name == *name
             };
-            match picture.snapshot.requests.values().find(is_it) {
-                Some(read) => View::Why(Box::new(why(picture, read))),
+            match snapshot.cluster.requests.values().find(is_match) {
+                Some(read) => View::Why(Box::new(request_detail(snapshot, read))),
                 None => gone(&format!("{} {namespace}/{name}", kind.word())),
             }
         }
@@ -115,33 +119,33 @@ pub(in crate::cli) fn view(picture: &Picture, asked: &Subject, namespace: Option
 }
 
 /// Returns the CLI commands that are equivalent to a view.
-pub(in crate::cli) fn commands(asked: &Subject, namespace: Option<&str>) -> Vec<String> {
-    match asked {
-        Subject::All => vec![match namespace {
+pub(in crate::cli) fn commands(route: &Route, namespace: Option<&str>) -> Vec<String> {
+    match route {
+        Route::All => vec![match namespace {
             Some(namespace) => format!("sluice limits -n {namespace}"),
             None => "sluice limits -A".to_owned(),
         }],
-        Subject::Found(_) => Vec::new(),
-        Subject::Limit(key) => {
+        Route::Search(_) => Vec::new(),
+        Route::Limit(key) => {
             let both = ["holders", "queue"];
-            both.map(|verb| format!("sluice {verb} {}", anywhere(key)))
+            both.map(|verb| format!("sluice {verb} {}", qualified_args(key)))
                 .to_vec()
         }
-        Subject::Request(kind, namespace, name) => {
+        Route::Request(kind, namespace, name) => {
             let name = request::short(*kind, name.as_str());
             vec![format!("sluice why {name} -n {namespace}")]
         }
     }
 }
 
-fn gone(what: &str) -> View {
+fn gone(object: &str) -> View {
     View::Gone {
-        message: format!("{what} does not exist, or you do not have permission to read it"),
+        message: format!("{object} does not exist, or you do not have permission to read it"),
     }
 }
 
-fn all(picture: &Picture, namespace: Option<&str>) -> All {
-    let mut limits = lines(picture, |key| {
+fn all(snapshot: &LiveSnapshot, namespace: Option<&str>) -> All {
+    let mut limits = limit_rows(snapshot, |key| {
         namespace.is_none_or(|it| it == key.namespace.as_str())
     });
     // Limits without a queue come last, sorted by name.
@@ -156,33 +160,33 @@ fn all(picture: &Picture, namespace: Option<&str>) -> All {
     All {
         waiting,
         since,
-        trouble: troubles(picture, namespace),
+        trouble: problems(snapshot, namespace),
         limits,
         more,
     }
 }
 
-fn limit(picture: &Picture, object: &LimitObject) -> Limit {
-    let workers = workers(picture);
-    let line = line(picture, object, &workers);
+fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
+    let workers = workers(snapshot);
+    let line = limit_row(snapshot, object, &workers);
     let row = rows::limit(object);
-    let mut holders = request_row::holders(picture, object);
+    let mut holders = request_row::holders(snapshot, object);
     let own = workers.get(&object.key).map(Vec::as_slice);
     let own = own.unwrap_or_default();
     for worker in own {
-        let mut people = request_row::holders(picture, worker);
-        for person in &mut people {
+        let mut worker_holders = request_row::holders(snapshot, worker);
+        for holder in &mut worker_holders {
             let note = worker.key.text();
-            person.note.get_or_insert(note);
+            holder.note.get_or_insert(note);
         }
-        holders.extend(people);
+        holders.extend(worker_holders);
     }
     holders.truncate(ROWS_MAX);
     let lines = own.iter().take(ROWS_MAX);
-    let lines = lines.map(|it| self::line(picture, it, &workers));
-    let mut past = picture.past.of(&object.key);
+    let lines = lines.map(|it| self::limit_row(snapshot, it, &workers));
+    let mut past = snapshot.history.get(&object.key);
     past.push(Sample {
-        at: picture.snapshot.now.0 / 1_000_000,
+        at: snapshot.cluster.now.0 / 1_000_000,
         in_use: line.in_use,
         slots: line.slots.unwrap_or(1),
         waiting: u64::try_from(line.blocked).unwrap_or(u64::MAX),
@@ -192,7 +196,7 @@ fn limit(picture: &Picture, object: &LimitObject) -> Limit {
         past,
         workers: lines.collect(),
         holders,
-        queue: request_row::queue(picture, &object.key),
+        queue: request_row::queue(snapshot, &object.key),
         changes: changes(object, row.mode),
         line,
     }
@@ -200,19 +204,19 @@ fn limit(picture: &Picture, object: &LimitObject) -> Limit {
 
 /// Returns commands that modify a limit or lock. The page displays them but never runs them.
 fn changes(object: &LimitObject, mode: Option<&str>) -> Vec<(&'static str, String)> {
-    let (key, here) = (&object.key, anywhere(&object.key));
+    let (key, cli_target) = (&object.key, qualified_args(&object.key));
     let mut changes = Vec::new();
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
         let more = spec.capacity.saturating_add(1);
         changes.push(("Add slots", set_slots(key, more)));
     }
     changes.push(match mode {
-        Some("Paused") => ("Resume granting", format!("sluice resume {here}")),
-        _ => ("Pause granting", format!("sluice pause {here}")),
+        Some("Paused") => ("Resume granting", format!("sluice resume {cli_target}")),
+        _ => ("Pause granting", format!("sluice pause {cli_target}")),
     });
     changes.push((
         "Release the slots of a terminated holder",
-        format!("sluice release {here} --holder NAME --force --reason WHY"),
+        format!("sluice release {cli_target} --holder NAME --force --reason WHY"),
     ));
     changes
 }

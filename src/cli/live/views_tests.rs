@@ -3,16 +3,16 @@
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use super::lines::Line;
-use super::picture::Picture;
-use super::rates::Seen;
-use super::request::Why;
+use super::lines::LiveLimitRow;
+use super::picture::LiveSnapshot;
+use super::rates::ObservedLimit;
+use super::request::RequestDetail;
 use super::request_row::RequestRow;
-use super::troubles::TroubleRow;
-use super::views::{All, Limit, Subject, View, commands, view};
-use crate::cli::look::controllers::{Controllers, Pulse};
+use super::troubles::ProblemRow;
+use super::views::{All, Limit, Route, View, commands, view};
+use crate::cli::look::controllers::{ControllerHealth, Controllers};
 use crate::cli::look::rows;
-use crate::cli::samples::{self, NOW, limit, lock, picture, waiting};
+use crate::cli::samples::{self, NOW, limit, live_snapshot, lock, waiting};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
 fn slots(text: &str) -> Value {
@@ -20,8 +20,8 @@ fn slots(text: &str) -> Value {
 }
 
 /// Returns a waiting pod owned by a Job.
-fn of_job(job: &str, name: &str, minute: u32, asked: &str) -> DynamicObject {
-    let mut pod = waiting(name, minute, slots(asked));
+fn of_job(job: &str, name: &str, minute: u32, requested: &str) -> DynamicObject {
+    let mut pod = waiting(name, minute, slots(requested));
     pod.metadata.owner_references = serde_json::from_value(json!([
         {"apiVersion": "batch/v1", "kind": "Job", "name": job, "uid": "u", "controller": true}
     ]))
@@ -29,24 +29,24 @@ fn of_job(job: &str, name: &str, minute: u32, asked: &str) -> DynamicObject {
     pod
 }
 
-fn all(picture: &Picture) -> All {
-    match view(picture, &Subject::All, None) {
+fn all(snapshot: &LiveSnapshot) -> All {
+    match view(snapshot, &Route::All, None) {
         View::All(all) => all,
         other => panic!("{other:?}"),
     }
 }
 
-fn one(picture: &Picture, name: &str) -> Limit {
+fn one(snapshot: &LiveSnapshot, name: &str) -> Limit {
     let key = LimitKey::new(LimitKind::Limit, "team".into(), name.into());
-    match view(picture, &Subject::Limit(key), None) {
+    match view(snapshot, &Route::Limit(key), None) {
         View::Limit(limit) => *limit,
         other => panic!("{other:?}"),
     }
 }
 
-fn why(picture: &Picture, name: &str) -> Why {
-    let pod = Subject::Request(HolderKind::Pod, "team".into(), name.into());
-    match view(picture, &pod, None) {
+fn why(snapshot: &LiveSnapshot, name: &str) -> RequestDetail {
+    let pod = Route::Request(HolderKind::Pod, "team".into(), name.into());
+    match view(snapshot, &pod, None) {
         View::Why(why) => *why,
         other => panic!("{other:?}"),
     }
@@ -64,8 +64,8 @@ fn a_limit_counts_only_the_requests_that_wait_because_of_it() {
         waiting("both", 3, slots("gpu, arnold")),
         waiting("calm", 2, slots("still")),
     ];
-    let all = all(&picture(&limits, &pods));
-    let line = |it: &Line| {
+    let all = all(&live_snapshot(&limits, &pods));
+    let line = |it: &LiveLimitRow| {
         let (held, waiting) = (it.in_use, it.blocked);
         format!("{} {held} {waiting} [{}] [{}]", it.key, it.state, it.tone)
     };
@@ -96,15 +96,15 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
         waiting("odd", 4, slots("GPU!")),
         waiting("patient", 5, slots("full")),
     ];
-    let picture = picture(&limits, &pods);
-    let all = all(&picture);
-    let told: Vec<_> = all
+    let snapshot = live_snapshot(&limits, &pods);
+    let all = all(&snapshot);
+    let problems: Vec<_> = all
         .trouble
         .iter()
         .map(|it| (it.who.as_str(), it.reason.as_str(), it.command.as_str()))
         .collect();
     assert_eq!(
-        told,
+        problems,
         [
             (
                 "2 pods and claims in team",
@@ -117,14 +117,14 @@ fn a_request_that_cannot_start_is_shown_with_a_command_that_helps() {
         ]
     );
     // `sluice why` prints the same command.
-    let lost = why(&picture, "lost-1").answer;
-    let helps = "sluice create db --slots N -n team";
-    assert_eq!(lost.command.as_deref(), Some(helps));
-    let huge = why(&picture, "huge").answer;
+    let lost = why(&snapshot, "lost-1").answer;
+    let suggestion = "sluice create db --slots N -n team";
+    assert_eq!(lost.command.as_deref(), Some(suggestion));
+    let huge = why(&snapshot, "huge").answer;
     assert_eq!(huge.command, None);
-    let asked = "requested 8 slots of limit team/gpu, which has 2; request fewer";
-    assert!(huge.message.starts_with(asked), "{}", huge.message);
-    assert_eq!(why(&picture, "patient").answer.command, None);
+    let requested = "requested 8 slots of limit team/gpu, which has 2; request fewer";
+    assert!(huge.message.starts_with(requested), "{}", huge.message);
+    assert_eq!(why(&snapshot, "patient").answer.command, None);
 }
 
 /// A second limit under a misspelled name would protect nothing.
@@ -135,20 +135,20 @@ fn a_typing_error_is_corrected_and_gets_no_second_limit() {
         lock("deploy", json!({}), &[]),
     ];
     let lock = |name: &str| json!({"sluice.dev/locks": name});
-    for (asked, meant) in [
+    for (requested, hint) in [
         (slots("chekout-db"), "did you mean checkout-db?"),
         (slots("checkout-db:2"), "write checkout-db=2"),
         (slots("2"), "write NAME=2"),
         (slots("deploy"), "a lock with that name exists"),
         (lock("checkout-db"), "a limit with that name exists"),
     ] {
-        let pods = [waiting("a", 1, asked)];
-        let picture = picture(&objects, &pods);
-        let answer = why(&picture, "a").answer;
+        let pods = [waiting("a", 1, requested)];
+        let snapshot = live_snapshot(&objects, &pods);
+        let answer = why(&snapshot, "a").answer;
         assert_eq!(answer.reason, "LimitNotFound");
-        assert!(answer.message.contains(meant), "{}", answer.message);
+        assert!(answer.message.contains(hint), "{}", answer.message);
         assert_eq!(answer.command, None);
-        assert_eq!(all(&picture).trouble[0].command, "sluice why a -n team");
+        assert_eq!(all(&snapshot).trouble[0].command, "sluice why a -n team");
     }
 }
 
@@ -159,29 +159,29 @@ fn a_view_says_first_that_no_controller_is_at_work() {
         waiting("lost", 1, slots("db")),
         waiting("patient", 2, slots("full")),
     ];
-    let mut picture = picture(&[full], &pods);
-    let silent = Pulse::Silent(Some(Micros(1_795_255_800_000_000)));
-    for (served, pulse, reason, command) in [
-        (&["team"][..], silent, "NoController", "`sluice check`"),
+    let mut snapshot = live_snapshot(&[full], &pods);
+    let no_leader = ControllerHealth::NoLeader(Some(Micros(1_795_255_800_000_000)));
+    for (served, health, reason, command) in [
+        (&["team"][..], no_leader, "NoController", "`sluice check`"),
         (
             &["other"],
-            Pulse::Unknown,
+            ControllerHealth::Unknown,
             "NamespaceNotServed",
             "`sluice ungate-all --namespaces team`",
         ),
     ] {
-        picture.snapshot.controllers = Controllers::for_test(&[(served, pulse)]);
-        let warnings = picture.warnings(None);
+        snapshot.cluster.controllers = Controllers::for_test(&[(served, health)]);
+        let warnings = snapshot.warnings(None);
         assert!(
             matches!(&warnings[..], [only] if only.contains(command)),
             "{warnings:?}"
         );
         // The outage is reported once, and not repeated in the problem list.
-        let all = all(&picture);
-        let repeats = |it: &&TroubleRow| it.reason == reason;
+        let all = all(&snapshot);
+        let repeats = |it: &&ProblemRow| it.reason == reason;
         assert_eq!(all.trouble.iter().find(repeats), None);
         assert_eq!(all.limits[0].state, reason);
-        assert_eq!(why(&picture, "patient").answer.reason, reason);
+        assert_eq!(why(&snapshot, "patient").answer.reason, reason);
     }
 }
 
@@ -194,14 +194,17 @@ fn a_controller_that_cannot_be_seen_and_does_not_respond_needs_attention() {
         waiting("first", 1, slots("free")),
         waiting("next", 2, slots("free")),
     ];
-    let picture = picture(&[free], &pods);
-    assert_eq!(picture.warnings(None), [""; 0]);
-    let told = all(&picture).trouble;
-    let told: Vec<_> = told
+    let snapshot = live_snapshot(&[free], &pods);
+    assert_eq!(snapshot.warnings(None), [""; 0]);
+    let problems = all(&snapshot).trouble;
+    let problems: Vec<_> = problems
         .iter()
         .map(|it| (&*it.who, &*it.first.name, &*it.command))
         .collect();
-    assert_eq!(told, [("All waiting requests", "first", "sluice check")]);
+    assert_eq!(
+        problems,
+        [("All waiting requests", "first", "sluice check")]
+    );
 }
 
 /// Only events reveal that the API server rejects the update that starts a pod.
@@ -213,20 +216,20 @@ fn pods_that_are_refused_need_attention() {
         waiting("first", 1, slots("gpu")),
         waiting("calm", 3, slots("gpu")),
     ];
-    let mut picture = picture(&[gpu], &pods);
+    let mut snapshot = live_snapshot(&[gpu], &pods);
     for (name, reason) in [
         ("later", "RevealRefused"),
         ("first", "RevealRefused"),
         ("calm", "WaitingForSlots"),
     ] {
-        let word = (reason.to_owned(), "policy 'labels' denied it".to_owned());
+        let event = (reason.to_owned(), "policy 'labels' denied it".to_owned());
         let uid = format!("uid-{name}");
-        picture.snapshot.heard.insert(uid.as_str().into(), word);
+        snapshot.cluster.events.insert(uid.as_str().into(), event);
     }
-    let told = all(&picture).trouble;
-    let told: Vec<_> = told.iter().map(|it| (&*it.who, &*it.message)).collect();
+    let problems = all(&snapshot).trouble;
+    let problems: Vec<_> = problems.iter().map(|it| (&*it.who, &*it.message)).collect();
     let expected = ("2 pods and claims in team", "policy 'labels' denied it");
-    assert_eq!(told, [expected]);
+    assert_eq!(problems, [expected]);
 }
 
 #[test]
@@ -242,7 +245,7 @@ fn neighbours_of_one_job_are_one_row() {
         waiting("alone", 5, slots("gpu, nowhere")),
         urgent,
     ];
-    let limit = one(&picture(&[gpu], &pods), "gpu");
+    let limit = one(&live_snapshot(&[gpu], &pods), "gpu");
     let row = |it: &RequestRow| {
         let place = it.place.as_deref().unwrap_or("-");
         let (owner, slots) = (it.owner.as_deref().unwrap_or("-"), it.slots.unwrap());
@@ -279,8 +282,8 @@ fn neighbours_of_one_job_are_one_row() {
 fn the_view_of_a_pod_says_the_same_as_sluice_why() {
     let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
     let pods = [of_job("frames", "a", 1, "gpu")];
-    let picture = picture(&[gpu], &pods);
-    let why = why(&picture, "a");
+    let snapshot = live_snapshot(&[gpu], &pods);
+    let why = why(&snapshot, "a");
     assert_eq!(why.headline(), "Pod team/a has been waiting for 9m");
     assert_eq!(why.owner.as_deref(), Some("Job frames"));
     assert_eq!(why.answer.reason, "WaitingForSlots");
@@ -291,8 +294,8 @@ fn the_view_of_a_pod_says_the_same_as_sluice_why() {
     ];
     assert_eq!(why.brief, brief);
     assert_eq!(why.holders[0].name, "holder");
-    let gone = Subject::Request(HolderKind::Claim, "team".into(), "a".into());
-    assert!(matches!(view(&picture, &gone, None), View::Gone { .. }));
+    let gone = Route::Request(HolderKind::Claim, "team".into(), "a".into());
+    assert!(matches!(view(&snapshot, &gone, None), View::Gone { .. }));
     assert_eq!(commands(&gone, None), ["sluice why claim/a -n team"]);
 }
 
@@ -303,10 +306,10 @@ fn a_search_finds_limits_pods_and_jobs() {
         of_job("Frames", "a", 1, "gpu"),
         waiting("gpu-test", 2, slots("gpu")),
     ];
-    let picture = picture(&[gpu], &pods);
+    let snapshot = live_snapshot(&[gpu], &pods);
     let finds = |text: &str, namespace| {
-        let asked = Subject::Found(text.to_owned());
-        let View::Found(found) = view(&picture, &asked, namespace) else {
+        let requested = Route::Search(text.to_owned());
+        let View::Found(found) = view(&snapshot, &requested, namespace) else {
             panic!("{text}");
         };
         let limits = found.limits.iter().map(|it| it.key.clone());
@@ -329,8 +332,8 @@ fn slots_of_a_rate_are_used_until_they_come_back() {
         &[],
     );
     api.data["status"]["level"] = json!({"units": 50_000, "unitsPerSlot": 10_000});
-    let seen = Seen::new(samples::read(&api), NOW);
-    let used = |seconds: u64| rows::used(&seen.by(Micros(NOW.0 + seconds * 1_000_000)));
+    let observed = ObservedLimit::new(samples::read(&api), NOW);
+    let used = |seconds: u64| rows::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
     assert_eq!([0, 9, 10, 25, 90].map(used), [5, 5, 4, 3, 0]);
 }
 
@@ -347,13 +350,13 @@ fn limits_that_a_person_has_to_look_at_need_attention() {
     });
     limits[0].data["status"]["conditions"] = condition("Quarantined", "NotUnderstood");
     let pods = [waiting("patient", 5, slots("waited-for"))];
-    let all = all(&picture(&limits, &pods));
-    let told = all.trouble.iter();
-    let told: Vec<_> = told
+    let all = all(&live_snapshot(&limits, &pods));
+    let problems = all.trouble.iter();
+    let problems: Vec<_> = problems
         .map(|it| (it.who.as_str(), it.command.as_str()))
         .collect();
     assert_eq!(
-        told,
+        problems,
         [
             ("limit team/frozen", "sluice get frozen -n team"),
             ("limit team/waited-for", "sluice holders waited-for -n team"),
@@ -369,9 +372,9 @@ fn workers_are_in_the_line_of_their_family_and_others_have_their_own() {
         limit("db", json!({"slots": 4}), &[]),
         limit("db--reports", json!({"slots": 1}), &[("report", 1)]),
     ];
-    let picture = picture(&limits, &[]);
-    let line = |it: &Line| format!("{} {} of {:?}", it.key, it.in_use, it.slots);
-    let lines: Vec<_> = all(&picture).limits.iter().map(line).collect();
+    let snapshot = live_snapshot(&limits, &[]);
+    let line = |it: &LiveLimitRow| format!("{} {} of {:?}", it.key, it.in_use, it.slots);
+    let lines: Vec<_> = all(&snapshot).limits.iter().map(line).collect();
     assert_eq!(
         lines,
         [
@@ -380,11 +383,11 @@ fn workers_are_in_the_line_of_their_family_and_others_have_their_own() {
             "gpu 1 of Some(2)"
         ]
     );
-    assert!(one(&picture, "db").holders.is_empty());
-    let family = one(&picture, "gpu");
+    assert!(one(&snapshot, "db").holders.is_empty());
+    let family = one(&snapshot, "gpu");
     assert_eq!(family.holders[0].note.as_deref(), Some("gpu:a"));
     assert_eq!(line(&family.workers[0]), "gpu:a 1 of Some(2)");
-    let View::Found(found) = view(&picture, &Subject::Found("gpu".to_owned()), None) else {
+    let View::Found(found) = view(&snapshot, &Route::Search("gpu".to_owned()), None) else {
         panic!();
     };
     assert_eq!(line(&found.limits[0]), "gpu 1 of Some(2)");

@@ -17,40 +17,40 @@ use kube::{Client, Resource};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::known::{Known, Shared, Shelf, Shown, understood};
-use super::past::SAMPLE_EVERY;
+use super::known::{ObjectCache, ObjectMap, Reflector, SharedCache, map_event};
+use super::past::SAMPLE_INTERVAL;
 use super::pulse;
-use super::rates::Seen;
+use super::rates::ObservedLimit;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
 use crate::cli::error::{CliError, failed};
 use crate::cli::look::controllers::Controllers;
-use crate::cli::look::snapshot::Rights;
-use crate::cli::look::waiting::Unseen;
+use crate::cli::look::snapshot::Visibility;
+use crate::cli::look::waiting::HiddenRequests;
 use crate::cli::look::{Scope, claims, jobs, pods, server};
 use crate::cli::objects::PAGE_SIZE;
 use crate::client::{self, ServerClock};
-use crate::controller::lists::{self, Listed};
-use crate::controller::translate::{Guarded, LimitWire, PodWire, label_map, limit_of};
+use crate::controller::lists::{self, Listable};
+use crate::controller::translate::{LimitWire, ParseGuard, PodWire, label_map, limit_of};
 use crate::ledger::{LimitKind, Micros};
 
 /// The timeout for the start of a response.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The idle timeout of a connection. A healthy watch is never idle for this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The interval at which the controllers' Lease is polled.
-const CONTROLLERS_EVERY: Duration = Duration::from_secs(5);
+const CONTROLLER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The running watches and their cache.
 pub(in crate::cli) struct Live {
-    pub(super) known: Shared,
+    pub(super) cache: SharedCache,
     pub(super) clock: ServerClock,
     /// The user's read permissions, probed at startup.
-    pub(super) rights: Rights,
+    pub(super) visibility: Visibility,
     /// Signals that the cache has changed.
     pub(super) changed: watch::Sender<()>,
     /// Signals all watches to restart.
-    again: watch::Sender<()>,
+    restart: watch::Sender<()>,
     /// The client for requests other than the watches.
     pub(in crate::cli) client: Client,
     /// The address of the API server, for display.
@@ -61,14 +61,14 @@ pub(in crate::cli) struct Live {
 }
 
 /// A kind to watch: its plural name for messages, and its API resource.
-struct Source(&'static str, fn() -> ApiResource);
+struct WatchedKind(&'static str, fn() -> ApiResource);
 
-const LIMITS: Source = Source("limits", resource::<ConcurrencyLimit>);
-const LOCKS: Source = Source("locks", resource::<Lock>);
-const PODS: Source = Source("pods", resource::<Pod>);
-const CLAIMS: Source = Source("claims", resource::<SlotClaim>);
-const JOBS: Source = Source("jobs", resource::<Job>);
-const NAMESPACES: Source = Source("namespaces", resource::<Namespace>);
+const LIMITS: WatchedKind = WatchedKind("limits", resource::<ConcurrencyLimit>);
+const LOCKS: WatchedKind = WatchedKind("locks", resource::<Lock>);
+const PODS: WatchedKind = WatchedKind("pods", resource::<Pod>);
+const CLAIMS: WatchedKind = WatchedKind("claims", resource::<SlotClaim>);
+const JOBS: WatchedKind = WatchedKind("jobs", resource::<Job>);
+const NAMESPACES: WatchedKind = WatchedKind("namespaces", resource::<Namespace>);
 
 fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
     ApiResource::erase::<K>(&())
@@ -76,30 +76,30 @@ fn resource<K: Resource<DynamicType = ()>>() -> ApiResource {
 
 /// The scope in which the user can list a kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Reach {
+enum ListScope {
     All,
     /// Only the current namespace.
-    Own,
+    Namespace,
     Nothing,
 }
 
 impl Live {
     /// Connects and starts watching every kind that the user can read. `priority_max` is the
     /// controller's `--max-priority`.
-    pub(in crate::cli) async fn begin(
+    pub(in crate::cli) async fn start(
         scope: &Scope,
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
         let (mut config, namespace) = scope.config().await?;
         let server = config.cluster_url.authority().map(ToString::to_string);
         config.read_timeout = Some(READ_TIMEOUT);
-        let (client, clock) = client::connect_within(config, ANSWERS_WITHIN).await?;
+        let (client, clock) = client::connect_within(config, RESPONSE_TIMEOUT).await?;
         let mut live = Self {
-            known: Shared::default(),
+            cache: SharedCache::default(),
             clock,
-            rights: Rights::default(),
+            visibility: Visibility::default(),
             changed: watch::Sender::default(),
-            again: watch::Sender::default(),
+            restart: watch::Sender::default(),
             client,
             server: server.unwrap_or_default(),
             namespace,
@@ -107,20 +107,20 @@ impl Live {
         };
         let (controllers, limits, pods, claims, jobs, classes, namespaces) = tokio::join!(
             Controllers::read(&live.client, &live.clock),
-            live.reach(&LIMITS),
-            live.reach(&PODS),
-            live.reach(&CLAIMS),
-            live.reach(&JOBS),
+            live.list_scope(&LIMITS),
+            live.list_scope(&PODS),
+            live.list_scope(&CLAIMS),
+            live.list_scope(&JOBS),
             jobs::classes(&live.client),
-            live.may_list(&NAMESPACES, None),
+            live.can_list(&NAMESPACES, None),
         );
         let claims = match claims {
             // An installation without the CRD has no claims.
             Err(error) if error.is_not_found() => None,
-            reach => Some(reach?),
+            list_scope => Some(list_scope?),
         };
         let (limits, pods, jobs) = (limits?, pods?, jobs?);
-        live.note_rights(limits, [Some(pods), claims, Some(jobs)])?;
+        live.record_permissions(limits, [Some(pods), claims, Some(jobs)])?;
         live.watch_limits(limits);
         live.watch_pods(pods, priority_max);
         if let Some(claims) = claims {
@@ -128,18 +128,18 @@ impl Live {
         }
         live.watch_jobs(jobs, classes, priority_max);
         live.watch_labels(namespaces?);
-        live.known.lock().controllers = controllers;
+        live.cache.lock().controllers = controllers;
         live.watch_controllers();
-        live.remember();
-        live.known.lock().fresh = live.now();
-        let pulse = pulse::watch(
+        live.spawn_sampler();
+        live.cache.lock().fresh_at = live.now();
+        let monitor = pulse::monitor(
             live.client.clone(),
             live.clock.clone(),
-            live.known.clone(),
+            live.cache.clone(),
             live.changed.clone(),
-            live.again.clone(),
+            live.restart.clone(),
         );
-        live.tasks.spawn(pulse);
+        live.tasks.spawn(monitor);
         Ok(live)
     }
 
@@ -150,9 +150,13 @@ impl Live {
 
     /// Returns the namespace to restrict the views to: the requested one, or the current one if the
     /// user can read no other.
-    pub(in crate::cli) fn shown(&self, asked: Option<&str>) -> Option<String> {
-        let only = self.rights.only.is_some().then_some(&*self.namespace);
-        asked.or(only).map(str::to_owned)
+    pub(in crate::cli) fn view_namespace(&self, requested: Option<&str>) -> Option<String> {
+        let only = self
+            .visibility
+            .readable_namespaces
+            .is_some()
+            .then_some(&*self.namespace);
+        requested.or(only).map(str::to_owned)
     }
 
     /// Records the user's list permissions. `requests` holds the scopes for pods, claims and Jobs,
@@ -160,107 +164,126 @@ impl Live {
     ///
     /// # Errors
     /// Fails if the user cannot list limits in any scope.
-    fn note_rights(&mut self, limits: Reach, requests: [Option<Reach>; 3]) -> Result<(), CliError> {
+    fn record_permissions(
+        &mut self,
+        limits: ListScope,
+        requests: [Option<ListScope>; 3],
+    ) -> Result<(), CliError> {
         let own = &self.namespace;
-        if limits == Reach::Nothing {
+        if limits == ListScope::Nothing {
             return Err(CliError::Missing(format!(
                 "permission denied: cannot list limits cluster-wide or in namespace {own}; use -n to select another namespace, or ask a cluster administrator for the sluice-viewer role in {own}"
             )));
         }
-        if limits == Reach::Own {
-            self.rights.only = Some(BTreeSet::from([own.clone()]));
+        if limits == ListScope::Namespace {
+            self.visibility.readable_namespaces = Some(BTreeSet::from([own.clone()]));
         }
-        let of = |reach: Reach| {
+        let of = |list_scope: ListScope| {
             let requests = [&PODS, &CLAIMS, &JOBS].into_iter().zip(requests);
             let all = std::iter::once((&LIMITS, Some(limits))).chain(requests);
-            let names = all.filter(|it| it.1 == Some(reach)).map(|it| it.0.0);
+            let names = all.filter(|it| it.1 == Some(list_scope)).map(|it| it.0.0);
             names.collect::<Vec<_>>()
         };
-        let (only_own, none) = (of(Reach::Own), of(Reach::Nothing));
+        let (only_own, none) = (of(ListScope::Namespace), of(ListScope::Nothing));
         if !only_own.is_empty() {
             let note = format!(
                 "you have permission to list {} only in namespace {own}; those in other namespaces are not shown or counted",
                 only_own.join(", ")
             );
-            let unseen = match requests.contains(&Some(Reach::Own)) {
-                true => Unseen::Others,
-                false => Unseen::Nothing,
+            let hidden = match requests.contains(&Some(ListScope::Namespace)) {
+                true => HiddenRequests::OtherNamespaces,
+                false => HiddenRequests::Nothing,
             };
-            self.rights.lack(unseen, note);
+            self.visibility.mark_hidden(hidden, note);
         }
         if !none.is_empty() {
             let note = format!(
                 "you do not have permission to list {} in any namespace; any that are waiting are not shown or counted",
                 none.join(", ")
             );
-            self.rights.lack(Unseen::All, note);
+            self.visibility.mark_hidden(HiddenRequests::All, note);
         }
         Ok(())
     }
 
-    fn watch_limits(&mut self, reach: Reach) {
+    fn watch_limits(&mut self, list_scope: ListScope) {
         let read = |kind| {
             let clock = self.clock.clone();
-            move |wire: Guarded<LimitWire>| {
+            move |wire: ParseGuard<LimitWire>| {
                 let limit = limit_of(kind, wire.read().ok()?);
-                Some(Seen::new(limit, Micros(clock.micros())))
+                Some(ObservedLimit::new(limit, Micros(clock.micros())))
             }
         };
         let (limits, locks) = (read(LimitKind::Limit), read(LimitKind::Lock));
         let all = Config::default;
-        self.follow(&LIMITS, reach, all(), |it| &mut it.limits, limits);
-        self.follow(&LOCKS, reach, all(), |it| &mut it.locks, locks);
+        self.spawn_watch(&LIMITS, list_scope, all(), |it| &mut it.limits, limits);
+        self.spawn_watch(&LOCKS, list_scope, all(), |it| &mut it.locks, locks);
     }
 
-    fn watch_pods(&mut self, reach: Reach, priority_max: Option<i32>) {
+    fn watch_pods(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
         // Terminated pods hold nothing.
         let ours = Config::default()
             .labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE))
             .fields("status.phase!=Succeeded,status.phase!=Failed");
-        let read = move |wire: Guarded<PodWire>| {
+        let read = move |wire: ParseGuard<PodWire>| {
             let pod = pods::read_wire(wire.read().ok()?, priority_max);
             Some(Arc::new(pod))
         };
-        self.follow(&PODS, reach, ours, |it| &mut it.pods, read);
+        self.spawn_watch(&PODS, list_scope, ours, |it| &mut it.pods, read);
     }
 
-    fn watch_claims(&mut self, reach: Reach, priority_max: Option<i32>) {
+    fn watch_claims(&mut self, list_scope: ListScope, priority_max: Option<i32>) {
         let read = move |object| Some(Arc::new(claims::read(object, priority_max)));
-        self.follow(&CLAIMS, reach, Config::default(), |it| &mut it.claims, read);
+        self.spawn_watch(
+            &CLAIMS,
+            list_scope,
+            Config::default(),
+            |it| &mut it.claims,
+            read,
+        );
     }
 
-    fn watch_jobs(&mut self, reach: Reach, classes: jobs::Classes, priority_max: Option<i32>) {
+    fn watch_jobs(
+        &mut self,
+        list_scope: ListScope,
+        classes: jobs::PriorityValues,
+        priority_max: Option<i32>,
+    ) {
         let ours = format!("{}={}", names::MANAGED, names::MANAGED_VALUE);
         let read = move |object: DynamicObject| {
-            let asks = jobs::left_alone(&object).is_none();
+            let asks = jobs::unmanaged_reason(&object).is_none();
             let read = asks.then(|| jobs::read(&object, &classes, priority_max));
             read?.ok().map(Arc::new)
         };
         let ours = Config::default().labels(&ours);
-        self.follow(&JOBS, reach, ours, |it| &mut it.jobs, read);
+        self.spawn_watch(&JOBS, list_scope, ours, |it| &mut it.jobs, read);
     }
 
-    fn watch_labels(&mut self, may_list: bool) {
-        self.rights.lacks_labels = !may_list;
-        if may_list {
+    fn watch_labels(&mut self, can_list: bool) {
+        self.visibility.lacks_labels = !can_list;
+        if can_list {
             let read = |object: DynamicObject| Some(label_map(object.metadata.labels));
             let all = Config::default();
-            self.follow(&NAMESPACES, Reach::All, all, |it| &mut it.labels, read);
+            self.spawn_watch(&NAMESPACES, ListScope::All, all, |it| &mut it.labels, read);
         }
     }
 
-    async fn reach(&self, source: &Source) -> Result<Reach, CliError> {
-        Ok(if self.may_list(source, None).await? {
-            Reach::All
-        } else if self.may_list(source, Some(&self.namespace)).await? {
-            Reach::Own
+    async fn list_scope(&self, source: &WatchedKind) -> Result<ListScope, CliError> {
+        Ok(if self.can_list(source, None).await? {
+            ListScope::All
+        } else if self.can_list(source, Some(&self.namespace)).await? {
+            ListScope::Namespace
         } else {
-            Reach::Nothing
+            ListScope::Nothing
         })
     }
 
     /// Probes for permission to list a kind in `namespace`, or cluster-wide, by listing one object.
-    async fn may_list(&self, source: &Source, namespace: Option<&str>) -> Result<bool, CliError> {
+    async fn can_list(
+        &self,
+        source: &WatchedKind,
+        namespace: Option<&str>,
+    ) -> Result<bool, CliError> {
         let api = server::api::<DynamicObject>(&self.client, &source.1(), namespace);
         match api.list(&ListParams::default().limit(1)).await {
             Ok(_) => Ok(true),
@@ -270,30 +293,30 @@ impl Live {
     }
 
     /// Spawns the watch for one kind.
-    fn follow<K: Listed, T: Send + 'static>(
+    fn spawn_watch<K: Listable, T: Send + 'static>(
         &mut self,
-        source: &Source,
-        reach: Reach,
+        source: &WatchedKind,
+        list_scope: ListScope,
         selected: Config,
-        shelf: fn(&mut Known) -> &mut Shelf<T>,
+        objects: fn(&mut ObjectCache) -> &mut ObjectMap<T>,
         read: impl Fn(K) -> Option<T> + Send + 'static,
     ) {
-        let namespace = match reach {
-            Reach::All => None,
-            Reach::Own => Some(self.namespace.as_str()),
-            Reach::Nothing => return,
+        let namespace = match list_scope {
+            ListScope::All => None,
+            ListScope::Namespace => Some(self.namespace.as_str()),
+            ListScope::Nothing => return,
         };
         let api = server::api::<K>(&self.client, &source.1(), namespace);
         let watch = move || lists::watch_pages(api.clone(), selected.clone(), PAGE_SIZE);
-        let (known, changed) = (self.known.clone(), self.changed.clone());
-        let mut again = self.again.subscribe();
-        let mut reflector = Shown::of(&mut known.lock(), source.0, shelf);
+        let (cache, changed) = (self.cache.clone(), self.changed.clone());
+        let mut restart = self.restart.subscribe();
+        let mut reflector = Reflector::new(&mut cache.lock(), source.0, objects);
         self.tasks.spawn(async move {
             let mut events = watch();
             loop {
                 let event = tokio::select! {
                     biased;
-                    Ok(()) = again.changed() => {
+                    Ok(()) = restart.changed() => {
                         events = watch();
                         continue;
                     }
@@ -301,8 +324,8 @@ impl Live {
                 };
                 let Some(event) = event else { return };
                 // Parse before locking: parsing takes longer than storing, and the views need the lock too.
-                let event = event.map(|event| understood(event, &read));
-                if reflector.keep(&mut known.lock(), event) {
+                let event = event.map(|event| map_event(event, &read));
+                if reflector.apply(&mut cache.lock(), event) {
                     changed.send_replace(());
                 }
             }
@@ -311,13 +334,13 @@ impl Live {
 
     /// Spawns a task that polls the health of the controllers.
     fn watch_controllers(&mut self) {
-        let (known, changed) = (self.known.clone(), self.changed.clone());
+        let (cache, changed) = (self.cache.clone(), self.changed.clone());
         let (client, clock) = (self.client.clone(), self.clock.clone());
         self.tasks.spawn(async move {
             loop {
-                tokio::time::sleep(CONTROLLERS_EVERY).await;
+                tokio::time::sleep(CONTROLLER_POLL_INTERVAL).await;
                 let now = Controllers::read(&client, &clock).await;
-                let before = std::mem::replace(&mut known.lock().controllers, now.clone());
+                let before = std::mem::replace(&mut cache.lock().controllers, now.clone());
                 if before != now {
                     changed.send_replace(());
                 }
@@ -326,18 +349,18 @@ impl Live {
     }
 
     /// Spawns a task that periodically samples all limits into the history.
-    fn remember(&mut self) {
-        let (known, clock) = (self.known.clone(), self.clock.clone());
+    fn spawn_sampler(&mut self) {
+        let (cache, clock) = (self.cache.clone(), self.clock.clone());
         self.tasks.spawn(async move {
-            let mut times = tokio::time::interval(SAMPLE_EVERY);
+            let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
             loop {
-                times.tick().await;
-                let mut known = known.lock();
+                ticks.tick().await;
+                let mut cache = cache.lock();
                 // Record no samples during an outage, since the usage is unknown.
-                if known.stopped().is_none() {
+                if cache.stale_reason().is_none() {
                     let now = Micros(clock.micros());
-                    let limits = known.limits_by(now);
-                    known.past.note(&limits, now);
+                    let limits = cache.limits_at(now);
+                    cache.history.record(&limits, now);
                 }
             }
         });
@@ -346,7 +369,7 @@ impl Live {
     /// Waits until every kind has been listed once.
     pub(in crate::cli) async fn listed(&self) {
         let mut changed = self.changed.subscribe();
-        while !self.known.lock().unlisted.is_empty() {
+        while !self.cache.lock().unlisted.is_empty() {
             if changed.changed().await.is_err() {
                 return;
             }

@@ -24,20 +24,20 @@ use crate::ledger::{Micros, Reason};
 /// The label selector for the controller Deployment of any release.
 const LABELS: &str = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=controller";
 /// The namespace and name of the Lease if the chart is installed as documented.
-const USUAL_LEASE: (&str, &str) = ("sluice-system", "sluice");
+const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
 /// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
-const CLOCKS_DIFFER_SECONDS: u64 = 2;
+const CLOCK_SKEW_SECONDS: u64 = 2;
 
 /// The health of the controllers that serve a namespace.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(in crate::cli) enum Pulse {
+pub(in crate::cli) enum ControllerHealth {
     /// The Lease cannot be read, or leader election is disabled.
     #[default]
     Unknown,
     /// The current leader and its term.
-    Leads(String, u64),
+    Leader(String, u64),
     /// No leader since this time, or `None` if there has never been one.
-    Silent(Option<Micros>),
+    NoLeader(Option<Micros>),
     /// No release serves the namespace.
     Unserved,
 }
@@ -46,10 +46,10 @@ pub(in crate::cli) enum Pulse {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::cli) struct Controllers {
     /// The served namespaces (empty means all) and the health of each release.
-    releases: Vec<(Vec<String>, Pulse)>,
+    releases: Vec<(Vec<String>, ControllerHealth)>,
     /// Whether `releases` is complete, so that a namespace it does not cover is known to be
     /// unserved.
-    all: bool,
+    is_complete: bool,
 }
 
 impl Controllers {
@@ -57,38 +57,38 @@ impl Controllers {
     pub(in crate::cli) async fn read(client: &Client, clock: &ServerClock) -> Self {
         let found = releases(client, None).await.unwrap_or_default();
         if found.is_empty() {
-            let pulse = match lease(client, USUAL_LEASE.0, USUAL_LEASE.1).await {
-                Ok(Some(record)) => judge(Some(&record), Micros(clock.micros())),
-                Ok(None) | Err(_) => Pulse::Unknown,
+            let health = match lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await {
+                Ok(Some(record)) => evaluate_lease(Some(&record), Micros(clock.micros())),
+                Ok(None) | Err(_) => ControllerHealth::Unknown,
             };
             return Self {
-                releases: vec![(Vec::new(), pulse)],
-                all: false,
+                releases: vec![(Vec::new(), health)],
+                is_complete: false,
             };
         }
         let releases = found.iter().map(|it| async {
-            let pulse = it.pulse(client, clock).await;
-            (it.namespaces(), pulse.unwrap_or_default())
+            let health = it.health(client, clock).await;
+            (it.namespaces(), health.unwrap_or_default())
         });
         Self {
             releases: join_all(releases).await,
-            all: true,
+            is_complete: true,
         }
     }
 
     /// Returns the health of the release that serves `namespace`.
-    pub(in crate::cli) fn of(&self, namespace: &str) -> Pulse {
+    pub(in crate::cli) fn health_of(&self, namespace: &str) -> ControllerHealth {
         let serves =
             |served: &[String]| served.is_empty() || served.iter().any(|it| it == namespace);
-        let mut pulses = self
+        let mut matching = self
             .releases
             .iter()
             .filter(|it| serves(&it.0))
             .map(|it| &it.1);
-        match pulses.next() {
-            Some(pulse) => pulse.clone(),
-            None if self.all => Pulse::Unserved,
-            None => Pulse::Unknown,
+        match matching.next() {
+            Some(health) => health.clone(),
+            None if self.is_complete => ControllerHealth::Unserved,
+            None => ControllerHealth::Unknown,
         }
     }
 
@@ -98,20 +98,20 @@ impl Controllers {
         namespaces: impl IntoIterator<Item = &'a str>,
     ) -> Vec<String> {
         let namespaces: BTreeSet<&str> = namespaces.into_iter().collect();
-        let (mut silent, mut unserved) = (BTreeSet::new(), Vec::new());
+        let (mut leaderless, mut unserved) = (BTreeSet::new(), Vec::new());
         for namespace in namespaces {
-            match self.of(namespace) {
-                Pulse::Silent(since) => _ = silent.insert(since),
-                Pulse::Unserved => unserved.push(namespace),
-                Pulse::Leads(..) | Pulse::Unknown => {}
+            match self.health_of(namespace) {
+                ControllerHealth::NoLeader(since) => _ = leaderless.insert(since),
+                ControllerHealth::Unserved => unserved.push(namespace),
+                ControllerHealth::Leader(..) | ControllerHealth::Unknown => {}
             }
         }
-        let mut warnings: Vec<String> = silent.into_iter().map(no_leader).collect();
+        let mut warnings: Vec<String> = leaderless.into_iter().map(no_leader_message).collect();
         if !unserved.is_empty() {
             warnings.push(format!(
                 "{}; run `{}` to start the waiting pods without slots",
-                no_service(&unserved.join(", ")),
-                ungate(&unserved.join(","))
+                unserved_message(&unserved.join(", ")),
+                ungate_command(&unserved.join(","))
             ));
         }
         warnings
@@ -131,11 +131,11 @@ impl Server {
 }
 
 /// Formats the warning that no leader is elected.
-pub(in crate::cli) fn no_leader(since: Option<Micros>) -> String {
+pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
     let since = match since {
         Some(since) => format!(
             "nothing has been granted since {} because no leader is elected",
-            words::moment(since)
+            words::display_time(since)
         ),
         None => {
             "nothing is being granted because no controller has ever been elected leader".to_owned()
@@ -145,19 +145,19 @@ pub(in crate::cli) fn no_leader(since: Option<Micros>) -> String {
 }
 
 /// Formats the warning that no controller serves one or more namespaces.
-pub(in crate::cli) fn no_service(namespaces: &str) -> String {
+pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
     format!(
         "no controller serves namespace {namespaces} (see the chart's controller.namespaces), so nothing is granted or counted there"
     )
 }
 
 /// Returns the command that starts the waiting pods in these namespaces without slots.
-pub(in crate::cli) fn ungate(namespaces: &str) -> String {
+pub(in crate::cli) fn ungate_command(namespaces: &str) -> String {
     format!("sluice ungate-all --namespaces {namespaces}")
 }
 
 /// Returns whether `reason` means that no controller is handling the request.
-pub(in crate::cli) fn is_idle(reason: Reason) -> bool {
+pub(in crate::cli) fn is_controller_absent(reason: Reason) -> bool {
     matches!(reason, Reason::NoController | Reason::NamespaceNotServed)
 }
 
@@ -194,16 +194,16 @@ async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Opt
 }
 
 /// Derives the health from a Lease. Its holder is the leader if it renewed the Lease in time.
-fn judge(record: Option<&Record>, now: Micros) -> Pulse {
+fn evaluate_lease(record: Option<&Record>, now: Micros) -> ControllerHealth {
     let Some(record) = record else {
-        return Pulse::Silent(None);
+        return ControllerHealth::NoLeader(None);
     };
     let renewed = Micros(u64::try_from(record.renewed_micros).unwrap_or(0));
-    let allowed_seconds = u64::from(record.duration_seconds).saturating_add(CLOCKS_DIFFER_SECONDS);
+    let allowed_seconds = u64::from(record.duration_seconds).saturating_add(CLOCK_SKEW_SECONDS);
     if record.holder.is_empty() || now.since(renewed).0 / 1_000 > allowed_seconds {
-        return Pulse::Silent(Some(renewed).filter(|it| it.0 > 0));
+        return ControllerHealth::NoLeader(Some(renewed).filter(|it| it.0 > 0));
     }
-    Pulse::Leads(record.holder.clone(), record.epoch)
+    ControllerHealth::Leader(record.holder.clone(), record.epoch)
 }
 
 impl Release {
@@ -235,17 +235,17 @@ impl Release {
     }
 
     /// Reads the release's Lease and returns its health.
-    pub(in crate::cli) async fn pulse(
+    pub(in crate::cli) async fn health(
         &self,
         client: &Client,
         clock: &ServerClock,
-    ) -> kube::Result<Pulse> {
+    ) -> kube::Result<ControllerHealth> {
         if self.argument("--leader-elect") == Some("false") {
-            return Ok(Pulse::Unknown);
+            return Ok(ControllerHealth::Unknown);
         }
         let (namespace, name) = self.lease();
         let record = lease(client, namespace, name).await?;
-        Ok(judge(record.as_ref(), Micros(clock.micros())))
+        Ok(evaluate_lease(record.as_ref(), Micros(clock.micros())))
     }
 
     /// Returns the value of a controller flag. If the flag is repeated, the last value wins, as in
@@ -269,14 +269,14 @@ fn pod(deployment: &Deployment) -> Option<&PodSpec> {
 #[cfg(test)]
 impl Controllers {
     /// Creates releases with the given namespaces and health.
-    pub(in crate::cli) fn for_test(releases: &[(&[&str], Pulse)]) -> Self {
+    pub(in crate::cli) fn for_test(releases: &[(&[&str], ControllerHealth)]) -> Self {
         let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
         let releases = releases
             .iter()
-            .map(|(names, pulse)| (owned(names), pulse.clone()));
+            .map(|(names, health)| (owned(names), health.clone()));
         Self {
             releases: releases.collect(),
-            all: true,
+            is_complete: true,
         }
     }
 }
@@ -312,12 +312,21 @@ mod tests {
             ..Record::default()
         };
         for (record, expected) in [
-            (Some(record("a", 2)), Pulse::Leads("a".to_owned(), 3)),
-            (Some(record("a", 60)), Pulse::Silent(Some(renewed(60)))),
-            (Some(record("", 2)), Pulse::Silent(Some(renewed(2)))),
-            (None, Pulse::Silent(None)),
+            (
+                Some(record("a", 2)),
+                ControllerHealth::Leader("a".to_owned(), 3),
+            ),
+            (
+                Some(record("a", 60)),
+                ControllerHealth::NoLeader(Some(renewed(60))),
+            ),
+            (
+                Some(record("", 2)),
+                ControllerHealth::NoLeader(Some(renewed(2))),
+            ),
+            (None, ControllerHealth::NoLeader(None)),
         ] {
-            assert_eq!(judge(record.as_ref(), now), expected);
+            assert_eq!(evaluate_lease(record.as_ref(), now), expected);
         }
     }
 
@@ -325,9 +334,9 @@ mod tests {
     fn a_view_warns_only_of_its_own_namespaces() {
         let since = Some(Micros(1_795_255_800_000_000));
         let controllers = Controllers::for_test(&[
-            (&["a"], Pulse::Silent(since)),
-            (&["b"], Pulse::Leads("x".to_owned(), 1)),
-            (&["c"], Pulse::Unknown),
+            (&["a"], ControllerHealth::NoLeader(since)),
+            (&["b"], ControllerHealth::Leader("x".to_owned(), 1)),
+            (&["c"], ControllerHealth::Unknown),
         ]);
         assert_eq!(controllers.warnings(["b", "c"]), [""; 0]);
         assert_eq!(
@@ -338,6 +347,9 @@ mod tests {
             ]
         );
         // Without permission to list all releases, an unseen one may serve the namespace.
-        assert_eq!(Controllers::default().of("a"), Pulse::Unknown);
+        assert_eq!(
+            Controllers::default().health_of("a"),
+            ControllerHealth::Unknown
+        );
     }
 }

@@ -17,30 +17,31 @@ use crate::cli::table::printable;
 use crate::ledger::{Name, Reason, Uid};
 
 /// The maximum number of pods to read events for in one call. Each pod costs one API request.
-const HEARD_MAX: usize = 32;
+const PODS_MAX: usize = 32;
 /// The maximum number of events to list per reason.
 const LISTED_MAX: u32 = 500;
 
 /// The reasons for writes that the API server rejected. These are visible only in events.
-pub(in crate::cli) const REFUSALS: [Reason; 2] = [Reason::RevealRefused, Reason::AbortRefused];
+pub(in crate::cli) const REJECTION_REASONS: [Reason; 2] =
+    [Reason::RevealRefused, Reason::AbortRefused];
 
 /// A CamelCase reason and a message.
-pub(in crate::cli) type Word = (String, String);
+pub(in crate::cli) type EventSummary = (String, String);
 
 /// Returns the latest event of each pod, omitting pods with no readable event. The API server
 /// retains events for about an hour.
 pub(in crate::cli) async fn last(
     client: &Client,
     pods: impl IntoIterator<Item = (Uid, Name)>,
-) -> BTreeMap<Uid, Word> {
-    let pods = pods.into_iter().take(HEARD_MAX);
+) -> BTreeMap<Uid, EventSummary> {
+    let pods = pods.into_iter().take(PODS_MAX);
     let reads = pods.map(|(uid, namespace)| async move {
         let api: Api<Event> = Api::namespaced(client.clone(), namespace.as_str());
         let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
         let found = api.list(&params).await.ok()?;
         Some((uid, newest(found.items)?))
     });
-    let read: Vec<Option<(Uid, Word)>> = stream::iter(reads)
+    let read: Vec<Option<(Uid, EventSummary)>> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
@@ -49,41 +50,41 @@ pub(in crate::cli) async fn last(
 
 /// Returns the pods with a rejected-write event, in `namespace` or cluster-wide. Returns `None` if
 /// the events cannot be listed.
-pub(in crate::cli) async fn refused(
+pub(in crate::cli) async fn rejected(
     client: &Client,
     namespace: Option<&str>,
-) -> Option<BTreeMap<Uid, Word>> {
+) -> Option<BTreeMap<Uid, EventSummary>> {
     let api: Api<Event> = match namespace {
         Some(namespace) => Api::namespaced(client.clone(), namespace),
         None => Api::all(client.clone()),
     };
-    let lists = REFUSALS.map(|reason| {
+    let lists = REJECTION_REASONS.map(|reason| {
         let params = ListParams::default().limit(LISTED_MAX);
         let params = params.fields(&format!("reason={reason}"));
         let api = api.clone();
         async move { api.list(&params).await.map(|found| found.items) }
     });
     let found = futures::future::try_join_all(lists).await.ok()?;
-    let mut of_pods: BTreeMap<Uid, Vec<Event>> = BTreeMap::new();
+    let mut by_pod: BTreeMap<Uid, Vec<Event>> = BTreeMap::new();
     for event in found.into_iter().flatten() {
         if let Some(uid) = event.involved_object.uid.as_deref() {
-            of_pods.entry(uid.into()).or_default().push(event);
+            by_pod.entry(uid.into()).or_default().push(event);
         }
     }
-    let words = of_pods.into_iter();
-    let words = words.filter_map(|(uid, events)| Some((uid, newest(events)?)));
-    Some(words.collect())
+    let summaries = by_pod.into_iter();
+    let summaries = summaries.filter_map(|(uid, events)| Some((uid, newest(events)?)));
+    Some(summaries.collect())
 }
 
-fn newest(events: Vec<Event>) -> Option<Word> {
+fn newest(events: Vec<Event>) -> Option<EventSummary> {
     // `Pending` carries no information, so it must not hide an earlier event.
     let ours = events
         .into_iter()
         .filter(|it| it.reporting_component.as_deref() == Some(names::REPORTER))
         .filter(|it| it.reason.as_deref().map(Reason::parse) != Some(Reason::Pending));
     let last = ours.max_by_key(|it| {
-        let exactly = it.event_time.as_ref().map(|at| at.0);
-        exactly.or_else(|| it.last_timestamp.as_ref().map(|at| at.0))
+        let precise = it.event_time.as_ref().map(|at| at.0);
+        precise.or_else(|| it.last_timestamp.as_ref().map(|at| at.0))
     })?;
     let message = printable(&last.message.unwrap_or_default());
     Some((last.reason?, message))
@@ -110,8 +111,8 @@ mod tests {
             event("Pending", 20, names::REPORTER),
             event("FailedScheduling", 30, "default-scheduler"),
         ];
-        let word = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
-        assert_eq!(newest(events), Some(word));
+        let summary = ("RevealRefused".to_owned(), "why\\u{7}".to_owned());
+        assert_eq!(newest(events), Some(summary));
         assert_eq!(newest(Vec::new()), None);
     }
 }

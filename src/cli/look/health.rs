@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::request::RequestRead;
+use super::request::RequestInfo;
 use crate::cli::table::printable;
 use crate::ledger::{Containers, End, Micros, Span};
 
@@ -82,7 +82,7 @@ pub(in crate::cli) struct Problem {
 /// Returns the problem of a holder, if any. `pod` is `None` if it no longer exists, and
 /// `is_node_ready` is `None` if the node was not read.
 pub(super) fn diagnose(
-    pod: Option<&RequestRead>,
+    pod: Option<&RequestInfo>,
     is_node_ready: Option<bool>,
     now: Micros,
 ) -> Option<Problem> {

@@ -9,26 +9,26 @@ use kube::api::{Api, DynamicObject, ListParams};
 use kube::{Client, ResourceExt as _};
 use serde_json::Value;
 
-use super::events::Word;
+use super::events::EventSummary;
 use super::health::Health;
-use super::request::{self, RequestRead};
+use super::request::{self, RequestInfo};
 use super::workload;
 use crate::api::{self, names};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_pages;
 use crate::cli::table::printable;
-use crate::controller::translate::{self, JobWire, LeftAlone, Starter};
+use crate::controller::translate::{self, ExternalController, JobWire, LeftAlone};
 use crate::ledger::{Ask, Attempt, HolderKind, PodPhase, Reason, RequestView};
 
 /// The values of PriorityClasses by name. The default class is also listed under an empty name.
-pub(in crate::cli) type Classes = BTreeMap<String, i32>;
+pub(in crate::cli) type PriorityValues = BTreeMap<String, i32>;
 
 /// Reads the PriorityClasses as the controller does. If they cannot be listed, every Job gets
 /// priority 0.
-pub(in crate::cli) async fn classes(client: &Client) -> Classes {
+pub(in crate::cli) async fn classes(client: &Client) -> PriorityValues {
     let api: Api<PriorityClass> = Api::all(client.clone());
     let listed = api.list(&ListParams::default()).await;
-    let mut classes = Classes::new();
+    let mut classes = PriorityValues::new();
     for class in listed.into_iter().flatten() {
         if class.global_default == Some(true) {
             classes.insert(String::new(), class.value);
@@ -45,38 +45,39 @@ fn wire(object: &DynamicObject) -> Result<JobWire, String> {
 }
 
 /// Returns the reason why Sluice does not manage a Job as a whole, or `None` if it does.
-pub(in crate::cli) fn left_alone(object: &DynamicObject) -> Option<LeftAlone> {
+pub(in crate::cli) fn unmanaged_reason(object: &DynamicObject) -> Option<LeftAlone> {
     wire(object).map_or(Some(LeftAlone::AsksNothing), |wire| wire.left_alone())
 }
 
 /// Returns the other controller that suspends and resumes a Job, if any.
-pub(in crate::cli) fn starter(object: &DynamicObject) -> Option<Starter> {
-    wire(object).ok()?.starter()
+pub(in crate::cli) fn starter(object: &DynamicObject) -> Option<ExternalController> {
+    wire(object).ok()?.external_controller()
 }
 
 /// Parses a Job as the controller does.
 pub(in crate::cli) fn read(
     object: &DynamicObject,
-    classes: &Classes,
+    classes: &PriorityValues,
     priority_max: Option<i32>,
-) -> Result<RequestRead, String> {
+) -> Result<RequestInfo, String> {
     let wire = wire(object)?;
     let class = &object.data["spec"]["template"]["spec"]["priorityClassName"];
     let own = classes.get(class.as_str().unwrap_or_default());
-    let asks = wire.left_alone().is_none();
+    let has_request = wire.left_alone().is_none();
     let view = translate::job(wire, own.copied().unwrap_or(0), priority_max);
     let annotations = object.metadata.annotations.clone().unwrap_or_default();
     let spec = api::request::parse(&annotations).ok().flatten();
-    let asked = spec.and_then(|spec| spec.priority);
-    Ok(RequestRead {
+    let requested = spec.and_then(|spec| spec.priority);
+    Ok(RequestInfo {
         phase: phase(object, &view).to_owned(),
-        asks_above: priority_max.is_none() && asked.is_some_and(|asked| asked > view.priority),
-        asks,
+        raises_priority: priority_max.is_none()
+            && requested.is_some_and(|requested| requested > view.priority),
+        has_request,
         holder: None,
         workload: None,
-        owner: workload::shown(object.into()),
+        owner: workload::display_owner(object.into()),
         template: None,
-        said: failure(object, &view),
+        reported: failure(object, &view),
         unscheduled: None,
         other_gates: Vec::new(),
         health: Health::default(),
@@ -105,11 +106,11 @@ fn phase(object: &DynamicObject, view: &RequestView) -> &'static str {
 ///
 /// If the Job stopped waiting, its status shows only the deadline that Sluice set to fail it, so
 /// the reason is inferred from its annotations.
-fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
+fn failure(object: &DynamicObject, view: &RequestView) -> Option<EventSummary> {
     let failed = failed(object)?;
     if view.attempt == Some(Attempt::TimedOut) {
-        let (reason, why) = gave_up(view);
-        return Some((reason.to_string(), why.to_owned()));
+        let (reason, message) = abandon_reason(view);
+        return Some((reason.to_string(), message.to_owned()));
     }
     let text = |field: &str| printable(failed[field].as_str().unwrap_or_default());
     Some((text("reason"), text("message")))
@@ -117,7 +118,7 @@ fn failure(object: &DynamicObject, view: &RequestView) -> Option<Word> {
 
 /// Infers why a Job stopped waiting from its annotations. The event has the exact reason, but
 /// expires after an hour.
-fn gave_up(view: &RequestView) -> (Reason, &'static str) {
+fn abandon_reason(view: &RequestView) -> (Reason, &'static str) {
     let (fails, latest) = match &view.ask {
         Ask::Wants(wants) => (wants.fail_on_timeout, wants.only_latest.is_some()),
         Ask::Bad(_) => (true, false),
@@ -143,14 +144,14 @@ pub(in crate::cli) async fn waiting(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,
-) -> Result<Vec<RequestRead>, CliError> {
+) -> Result<Vec<RequestInfo>, CliError> {
     let params =
         ListParams::default().labels(&format!("{}={}", names::MANAGED, names::MANAGED_VALUE));
     let mut found = Vec::new();
     let api = request::api(client, HolderKind::Job, namespace);
     list_pages(&api, "jobs", params, |object| {
         let is_held = object.data["spec"]["suspend"] == true;
-        if is_held && left_alone(&object).is_none() {
+        if is_held && unmanaged_reason(&object).is_none() {
             found.push(object);
         }
     })

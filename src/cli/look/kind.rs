@@ -24,20 +24,20 @@ pub(in crate::cli) fn resource(kind: LimitKind) -> ApiResource {
 }
 
 /// Parses the name of a kind.
-pub(in crate::cli) fn spelled(said: &str) -> Option<LimitKind> {
+pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
     let mut kinds = ALL.into_iter();
-    kinds.find(|kind| is_meant(said, &resource(*kind).kind, names::GROUP, short(*kind)))
+    kinds.find(|kind| matches_kind(input, &resource(*kind).kind, names::GROUP, short(*kind)))
 }
 
 /// Returns whether `input` refers to the kind with this name, API group and short name.
 ///
 /// Like kubectl, ignores case and accepts the plural and a group suffix, as in `deployment.apps`
 /// and `jobs.v1.batch`.
-pub(super) fn is_meant(said: &str, name: &str, group: &str, short: &str) -> bool {
-    let (said, name) = (said.to_lowercase(), name.to_lowercase());
-    let (said, rest) = said.split_once('.').unwrap_or((said.as_str(), group));
+pub(super) fn matches_kind(input: &str, name: &str, group: &str, short: &str) -> bool {
+    let (input, name) = (input.to_lowercase(), name.to_lowercase());
+    let (input, rest) = input.split_once('.').unwrap_or((input.as_str(), group));
     let is_version = |it: &str| it.starts_with('v') && it.ends_with('.');
     let version = rest.strip_suffix(group);
     version.is_some_and(|it| it.is_empty() || is_version(it))
-        && (said == short || said.strip_suffix('s').unwrap_or(said) == name)
+        && (input == short || input.strip_suffix('s').unwrap_or(input) == name)
 }

@@ -21,26 +21,26 @@ const SIZE_MAX: u64 = 1024 * 1024;
 struct Preference {
     kind: String,
     credential_plugin_policy: String,
-    credential_plugin_allowlist: Vec<Entry>,
+    credential_plugin_allowlist: Vec<AllowlistEntry>,
 }
 
 /// An allowed plugin.
 #[derive(Debug, Deserialize)]
-struct Entry {
+struct AllowlistEntry {
     /// A path, or a name to look up in `PATH`. kubectl 1.35 calls this field `name`.
     #[serde(alias = "name")]
     command: String,
 }
 
 /// Fails if the user's `kuberc` does not allow `plugin`.
-pub(super) fn permit(plugin: &str) -> Result<(), CliError> {
+pub(super) fn check_plugin(plugin: &str) -> Result<(), CliError> {
     file().map_or(Ok(()), |(file, is_named)| {
-        permit_by(plugin, &file, is_named)
+        check_policy_file(plugin, &file, is_named)
     })
 }
 
 /// Applies the policy in `file`. Like kubectl, fails if the file is missing although `KUBERC` names it.
-fn permit_by(plugin: &str, file: &Path, is_named: bool) -> Result<(), CliError> {
+fn check_policy_file(plugin: &str, file: &Path, is_named: bool) -> Result<(), CliError> {
     let text = match read(file) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound && !is_named => return Ok(()),
@@ -50,15 +50,15 @@ fn permit_by(plugin: &str, file: &Path, is_named: bool) -> Result<(), CliError> 
                 file.display()
             )));
         }
-        Err(error) => return Err(refused(plugin, file, &error.to_string())),
+        Err(error) => return Err(denied(plugin, file, &error.to_string())),
     };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    judge(&text, plugin, &path).map_err(|why| refused(plugin, file, &why))
+    evaluate(&text, plugin, &path).map_err(|reason| denied(plugin, file, &reason))
 }
 
-fn refused(plugin: &str, file: &Path, why: &str) -> CliError {
+fn denied(plugin: &str, file: &Path, reason: &str) -> CliError {
     CliError::Usage(format!(
-        "credential plugin {plugin} is not allowed: {why}. Edit {}, which also applies to kubectl",
+        "credential plugin {plugin} is not allowed: {reason}. Edit {}, which also applies to kubectl",
         file.display()
     ))
 }
@@ -90,19 +90,21 @@ fn read(file: &Path) -> io::Result<String> {
 
 /// Evaluates the policy in `text` for `plugin`, returning the reason on denial. `path` is the
 /// executable search path.
-fn judge(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
+fn evaluate(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
     for document in serde_yaml::Deserializer::from_str(text) {
-        let said = Option::<Preference>::deserialize(document).map_err(|it| it.to_string())?;
-        let Some(said) = said.filter(|it| it.kind == "Preference") else {
+        let preference =
+            Option::<Preference>::deserialize(document).map_err(|it| it.to_string())?;
+        let Some(preference) = preference.filter(|it| it.kind == "Preference") else {
             continue;
         };
-        return match said.credential_plugin_policy.as_str() {
+        return match preference.credential_plugin_policy.as_str() {
             "" | "AllowAll" => Ok(()),
             "DenyAll" => Err("credentialPluginPolicy is DenyAll".to_owned()),
             "Allowlist" => {
-                let mut allowed = said.credential_plugin_allowlist.iter();
-                let wanted = found(plugin, path);
-                match allowed.any(|it| is_same(&it.command, plugin, wanted.as_deref(), path)) {
+                let mut allowed = preference.credential_plugin_allowlist.iter();
+                let wanted = resolve(plugin, path);
+                match allowed.any(|it| matches_entry(&it.command, plugin, wanted.as_deref(), path))
+                {
                     true => Ok(()),
                     false => Err("it is not in credentialPluginAllowlist".to_owned()),
                 }
@@ -115,13 +117,13 @@ fn judge(text: &str, plugin: &str, path: &OsStr) -> Result<(), String> {
 
 /// Returns whether an allowlist entry matches the plugin, either literally or by resolving to the
 /// same path.
-fn is_same(entry: &str, plugin: &str, wanted: Option<&Path>, path: &OsStr) -> bool {
+fn matches_entry(entry: &str, plugin: &str, wanted: Option<&Path>, path: &OsStr) -> bool {
     Path::new(entry) == Path::new(plugin)
-        || wanted.is_some() && found(entry, path).as_deref() == wanted
+        || wanted.is_some() && resolve(entry, path).as_deref() == wanted
 }
 
 /// Resolves an executable: searches `path` for a bare name, and makes any other path absolute.
-fn found(program: &str, path: &OsStr) -> Option<PathBuf> {
+fn resolve(program: &str, path: &OsStr) -> Option<PathBuf> {
     if program.contains('/') {
         return std::path::absolute(program).ok();
     }
@@ -139,8 +141,10 @@ mod tests {
     #[test]
     fn a_missing_file_is_an_error_only_if_kuberc_names_it() {
         let missing = Path::new("/none/kuberc");
-        assert!(permit_by("sh", missing, false).is_ok());
-        let error = permit_by("sh", missing, true).unwrap_err().to_string();
+        assert!(check_policy_file("sh", missing, false).is_ok());
+        let error = check_policy_file("sh", missing, true)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("KUBERC names /none/kuberc"), "{error}");
     }
 
@@ -172,8 +176,8 @@ mod tests {
             (only("command", "/none/sh"), "sh", false),
             ("kind: [".to_owned(), "sh", false),
         ] {
-            let answer = judge(&text, plugin, path);
-            assert_eq!(answer.is_ok(), allowed, "{text}: {plugin}: {answer:?}");
+            let result = evaluate(&text, plugin, path);
+            assert_eq!(result.is_ok(), allowed, "{text}: {plugin}: {result:?}");
         }
     }
 }

@@ -25,7 +25,7 @@ pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObje
 /// Parses a limit or lock, refilling a rate limit up to `now`.
 pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
     let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
-    later(translate::limit(kind, object), elapsed)
+    advance(translate::limit(kind, object), elapsed)
 }
 
 /// Returns the time of the last status write. The status has no such field, but the API server
@@ -38,7 +38,7 @@ fn written_at(object: &DynamicObject) -> Option<Micros> {
 }
 
 /// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.
-pub(in crate::cli) fn later(mut limit: LimitObject, elapsed: Span) -> LimitObject {
+pub(in crate::cli) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObject {
     let decay = limit.spec.read().and_then(|spec| spec.decay);
     if let (Some(decay), Parsed::Read(status)) = (decay, &mut limit.status)
         && status.level.is_some()
@@ -115,16 +115,18 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         format!(
             "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
         )
-    } else if let Some(meant) = target.meant_as_slots() {
-        meant
-    } else if let Some(there) = elsewhere(server, target).await {
-        let name = there.text();
+    } else if let Some(hint) = target.meant_as_slots() {
+        hint
+    } else if let Some(candidate) = find_in_other_namespace(server, target).await {
+        let name = candidate.text();
         format!(
-            "{there} exists and serves namespace {}: use {}/{name} to refer to it",
-            server.namespace, there.namespace
+            "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
+            server.namespace, candidate.namespace
         )
-    } else if let Some(there) = misspelt(server, target).await {
-        format!("did you mean {there}? Run `sluice limits -n {namespace}` to list limits and locks")
+    } else if let Some(candidate) = find_similar(server, target).await {
+        format!(
+            "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
+        )
     } else {
         let slots = match target.kind {
             LimitKind::Limit => " --slots N",
@@ -140,19 +142,19 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
 
 /// Finds a limit or lock of the same name in another namespace that serves the current one.
 /// Requires permission to list cluster-wide.
-async fn elsewhere(server: &Server, target: &LimitKey) -> Option<LimitKey> {
+async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<LimitKey> {
     let resource = kind::resource(target.kind);
     let api = server::api(&server.client, &resource, None);
-    let called = ListParams::default().fields(&format!("metadata.name={}", target.name));
+    let params = ListParams::default().fields(&format!("metadata.name={}", target.name));
     let mut found = Vec::new();
-    let show = |it: DynamicObject| found.push(translate::limit(target.kind, it));
-    list_pages(&api, &resource.plural, called, show)
+    let collect = |it: DynamicObject| found.push(translate::limit(target.kind, it));
+    list_pages(&api, &resource.plural, params, collect)
         .await
         .ok()?;
     found.retain(|it| it.key.namespace != target.namespace);
     let own = server.namespace.as_str();
     let mut labels = BTreeMap::new();
-    if found.iter().any(selects) {
+    if found.iter().any(has_namespace_selector) {
         let namespaces: Api<Namespace> = Api::all(server.client.clone());
         let namespace = namespaces.get_opt(own).await.ok().flatten();
         let read = namespace.map(|it| translate::label_map(it.metadata.labels));
@@ -166,13 +168,13 @@ async fn elsewhere(server: &Server, target: &LimitKey) -> Option<LimitKey> {
 }
 
 /// Finds an existing limit or lock with a similar name, and returns it in command-line form.
-async fn misspelt(server: &Server, target: &LimitKey) -> Option<String> {
+async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
     let namespace = Some(target.namespace.as_str());
     let all = list(&server.client, &server.clock, target.kind, namespace);
     let all = all.await.ok()?;
     let mut keys = all.into_iter().map(|it| it.key);
-    let there = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
-    Some(there.short())
+    let candidate = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
+    Some(candidate.short())
 }
 
 /// Builds the error for a current namespace that does not exist.
@@ -215,7 +217,7 @@ pub(in crate::cli) async fn merge_in(
 }
 
 /// Returns whether a limit selects the namespaces that it serves by label.
-pub(in crate::cli) fn selects(limit: &LimitObject) -> bool {
+pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
     let spec = limit.spec.read();
     spec.is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
 }

@@ -42,4 +42,4 @@ pub(super) mod workload;
 
 pub(super) use names::{Namespace, ObjectName, namespaces_exist};
 pub(super) use server::{Connection, Scope, Server};
-pub(super) use target::Named;
+pub(super) use target::TargetArgs;

@@ -18,7 +18,7 @@ const SUBDOMAIN_MAX: usize = 253;
 
 /// The reason why a name is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::cli) enum BadName {
+pub(in crate::cli) enum InvalidName {
     /// The name is empty.
     #[error("the value is empty (is a variable unset?); specify a name or omit the option")]
     Empty,
@@ -39,9 +39,9 @@ pub(in crate::cli) struct Namespace(String);
 pub(in crate::cli) struct ObjectName(String);
 
 impl FromStr for Namespace {
-    type Err = BadName;
+    type Err = InvalidName;
 
-    fn from_str(text: &str) -> Result<Self, BadName> {
+    fn from_str(text: &str) -> Result<Self, InvalidName> {
         let hint = "lowercase letters, digits and '-', such as team-a";
         check(text, LABEL_MAX, is_subdomain_part, hint)?;
         Ok(Self(text.to_owned()))
@@ -49,9 +49,9 @@ impl FromStr for Namespace {
 }
 
 impl FromStr for ObjectName {
-    type Err = BadName;
+    type Err = InvalidName;
 
-    fn from_str(text: &str) -> Result<Self, BadName> {
+    fn from_str(text: &str) -> Result<Self, InvalidName> {
         let hint = "lowercase letters, digits, '-' and '.', such as sluice-gate";
         check(text, SUBDOMAIN_MAX, is_subdomain, hint)?;
         Ok(Self(text.to_owned()))
@@ -75,7 +75,7 @@ impl Deref for ObjectName {
 }
 
 /// Validates a label name, such as `team` or `example.com/team`.
-pub(in crate::cli) fn check_label(text: &str) -> Result<(), BadName> {
+pub(in crate::cli) fn check_label(text: &str) -> Result<(), InvalidName> {
     let hint = "a label name, such as team or example.com/team";
     let (prefix, name) = match text.split_once('/') {
         Some((prefix, name)) => (Some(prefix), name),
@@ -86,7 +86,7 @@ pub(in crate::cli) fn check_label(text: &str) -> Result<(), BadName> {
 }
 
 /// Validates a label value, which may be empty.
-pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), BadName> {
+pub(in crate::cli) fn check_label_value(text: &str) -> Result<(), InvalidName> {
     let hint = "letters, digits, '-', '_' and '.', starting and ending with a letter or digit";
     match text {
         "" => Ok(()),
@@ -119,14 +119,14 @@ pub(in crate::cli) async fn namespaces_exist(
 /// Fails if `text` is empty, too long, or not in the format that `hint` describes.
 fn check(
     text: &str,
-    most: usize,
-    is_right: fn(&str) -> bool,
+    max_length: usize,
+    is_valid: fn(&str) -> bool,
     hint: &'static str,
-) -> Result<(), BadName> {
+) -> Result<(), InvalidName> {
     match text.len() {
-        0 => Err(BadName::Empty),
-        length if length > most => Err(BadName::TooLong(most)),
-        _ if !is_right(text) => Err(BadName::Characters(hint)),
+        0 => Err(InvalidName::Empty),
+        length if length > max_length => Err(InvalidName::TooLong(max_length)),
+        _ if !is_valid(text) => Err(InvalidName::Characters(hint)),
         _ => Ok(()),
     }
 }
@@ -170,8 +170,8 @@ mod tests {
         for bad in ["a..b", ".a", "a/b", "a_b", "?x"] {
             assert!(bad.parse::<ObjectName>().is_err(), "{bad:?}");
         }
-        assert_eq!("".parse::<Namespace>(), Err(BadName::Empty));
-        assert_eq!("".parse::<ObjectName>(), Err(BadName::Empty));
+        assert_eq!("".parse::<Namespace>(), Err(InvalidName::Empty));
+        assert_eq!("".parse::<ObjectName>(), Err(InvalidName::Empty));
     }
 
     #[test]

@@ -4,9 +4,9 @@
 //! such as creating a second limit under a misspelled name, or raising a limit for one oversized
 //! request. Tested in `live/views_tests.rs`.
 
-use super::controllers::ungate;
+use super::controllers::ungate_command;
 use super::snapshot::Snapshot;
-use super::target::anywhere;
+use super::target::qualified_args;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Reason, Uid};
 
 /// Returns the command that resolves `reason`, if a single command does.
@@ -14,17 +14,20 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
     let view = snapshot.requests.get(uid).map(|it| &it.view);
     if reason == Reason::NamespaceNotServed {
         let waits = view.filter(|it| !it.is_gate_open() && it.kind() != HolderKind::Claim)?;
-        return Some(ungate(waits.namespace.as_str()));
+        return Some(ungate_command(waits.namespace.as_str()));
     }
-    let told = snapshot.ledger.told(uid, |_| true)?;
-    let key = told.limit.as_ref().filter(|_| told.reason() == reason)?;
+    let status = snapshot.ledger.told(uid, |_| true)?;
+    let key = status
+        .limit
+        .as_ref()
+        .filter(|_| status.reason() == reason)?;
     let limit = snapshot.limits.get(key);
     let namespace = view.map_or(&key.namespace, |it| &it.namespace);
     match reason {
         Reason::LimitNotFound if snapshot.ledger.is_mistaken(key, namespace) => None,
-        Reason::LimitNotFound if says_more(snapshot, uid, key, &told.message) => None,
+        Reason::LimitNotFound if has_controller_hint(snapshot, uid, key, &status.message) => None,
         Reason::LimitNotFound if key.kind == LimitKind::Lock => {
-            Some(format!("sluice create {}", anywhere(key)))
+            Some(format!("sluice create {}", qualified_args(key)))
         }
         Reason::LimitNotFound => Some(format!(
             "sluice create {} --slots N -n {}",
@@ -32,7 +35,7 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
             key.namespace
         )),
         Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
-            Some(format!("sluice quarantine {} --end", anywhere(key)))
+            Some(format!("sluice quarantine {} --end", qualified_args(key)))
         }
         _ => None,
     }
@@ -40,9 +43,9 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
 
 /// Returns whether the controller has a suggestion for a missing limit that is based on objects the
 /// user cannot read.
-fn says_more(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, known: &str) -> bool {
-    let said = snapshot.said_of_missing(uid, missing);
-    said.is_some_and(|said| said != known)
+fn has_controller_hint(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, computed: &str) -> bool {
+    let reported = snapshot.missing_limit_message(uid, missing);
+    reported.is_some_and(|reported| reported != computed)
 }
 
 /// Returns the command that sets the slots of a limit.

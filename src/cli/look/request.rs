@@ -9,9 +9,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
-use super::events::Word;
+use super::events::EventSummary;
 use super::health::Health;
-use super::kind::is_meant;
+use super::kind::matches_kind;
 use super::workload::Workload;
 use super::{claims, jobs, pods, server, words};
 use crate::api::{SlotClaim, names};
@@ -22,15 +22,15 @@ pub(super) const READS_MAX: usize = 8;
 
 /// A parsed pod, claim or Job.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct RequestRead {
+pub(in crate::cli) struct RequestInfo {
     pub(in crate::cli) view: RequestView,
     /// The display phase.
     pub(in crate::cli) phase: String,
     /// Whether the request sets a priority above its default. Only the controller knows whether
     /// that is allowed.
-    pub(in crate::cli) asks_above: bool,
+    pub(in crate::cli) raises_priority: bool,
     /// Whether the object requests slots, locks or rate limits.
-    pub(in crate::cli) asks: bool,
+    pub(in crate::cli) has_request: bool,
     /// The holder description of a claim.
     pub(in crate::cli) holder: Option<String>,
     /// The workload of a pod.
@@ -40,7 +40,7 @@ pub(in crate::cli) struct RequestRead {
     /// The `pod-template-hash` of a Deployment's pod.
     pub(in crate::cli) template: Option<String>,
     /// The reason and message in the status of a claim, or of a failed pod or Job.
-    pub(in crate::cli) said: Option<Word>,
+    pub(in crate::cli) reported: Option<EventSummary>,
     /// The scheduler's message, if the pod is unschedulable.
     pub(in crate::cli) unscheduled: Option<String>,
     /// The scheduling gates of other controllers.
@@ -50,15 +50,15 @@ pub(in crate::cli) struct RequestRead {
 }
 
 /// The namespace and name of each object to look up, by UID.
-pub(in crate::cli) type Places = BTreeMap<Uid, (Name, Name)>;
+pub(in crate::cli) type ObjectKeys = BTreeMap<Uid, (Name, Name)>;
 
 /// The lookup result for each holder: `None` if no object with that UID exists.
-pub(in crate::cli) type Facts = BTreeMap<Uid, Option<RequestRead>>;
+pub(in crate::cli) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
 
 /// Returns the keys of the holders of these leases.
-pub(in crate::cli) fn places<'a>(leases: impl Iterator<Item = &'a Lease>) -> Places {
-    let place = |it: &Lease| (it.uid.clone(), (it.namespace.clone(), it.name.clone()));
-    leases.map(place).collect()
+pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
+    let key = |it: &Lease| (it.uid.clone(), (it.namespace.clone(), it.name.clone()));
+    leases.map(key).collect()
 }
 
 /// Returns the API handle for pods, claims or Jobs, in a namespace or cluster-wide.
@@ -79,24 +79,28 @@ pub(in crate::cli) fn api(
 pub(in crate::cli) fn read(
     kind: HolderKind,
     object: &DynamicObject,
-) -> Result<RequestRead, String> {
+) -> Result<RequestInfo, String> {
     match kind {
         HolderKind::Pod => pods::read(object, None),
         HolderKind::Claim => Ok(claims::read(object.clone(), None)),
-        HolderKind::Job => jobs::read(object, &jobs::Classes::new(), None),
+        HolderKind::Job => jobs::read(object, &jobs::PriorityValues::new(), None),
     }
 }
 
 /// Looks up pods, claims or Jobs. Deleted objects map to `None`, and objects that cannot be read
 /// are omitted.
-pub(in crate::cli) async fn facts(client: &Client, kind: HolderKind, places: &Places) -> Facts {
+pub(in crate::cli) async fn lookup(
+    client: &Client,
+    kind: HolderKind,
+    keys: &ObjectKeys,
+) -> HolderInfo {
     let mut found = match kind {
-        HolderKind::Pod => pods::listed(client, places).await,
-        HolderKind::Claim | HolderKind::Job => Facts::new(),
+        HolderKind::Pod => pods::listed(client, keys).await,
+        HolderKind::Claim | HolderKind::Job => HolderInfo::new(),
     };
-    let rest = places.iter().filter(|it| !found.contains_key(it.0));
+    let rest = keys.iter().filter(|it| !found.contains_key(it.0));
     // Clone the keys so that the future is `Send`.
-    let rest = rest.map(|(uid, place)| (uid.clone(), place.clone()));
+    let rest = rest.map(|(uid, key)| (uid.clone(), key.clone()));
     let rest: Vec<(Uid, (Name, Name))> = rest.collect();
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
         let api = api(client, kind, Some(namespace.as_str()));
@@ -128,7 +132,7 @@ pub(in crate::cli) fn short(kind: HolderKind, name: &str) -> String {
 }
 
 /// Parses NAME or KIND/NAME. Returns `None` if the kind is unknown or the name is missing.
-pub(in crate::cli) fn spelled(text: &str) -> Option<(Option<HolderKind>, &str)> {
+pub(in crate::cli) fn parse_name(text: &str) -> Option<(Option<HolderKind>, &str)> {
     let Some((kind, name)) = text.split_once('/') else {
         return (!text.is_empty()).then_some((None, text));
     };
@@ -139,12 +143,13 @@ pub(in crate::cli) fn spelled(text: &str) -> Option<(Option<HolderKind>, &str)> 
         ("Job", "batch", "job", HolderKind::Job),
     ];
     let mut kinds = kinds.into_iter();
-    let (.., kind) = kinds.find(|(name, group, short, _)| is_meant(kind, name, group, short))?;
+    let (.., kind) =
+        kinds.find(|(name, group, short, _)| matches_kind(kind, name, group, short))?;
     (!name.is_empty() && !name.contains('/')).then_some((Some(kind), name))
 }
 
 /// Returns whether `phase` is terminal, so that the request no longer needs slots.
-pub(in crate::cli) fn is_over(phase: &str) -> bool {
+pub(in crate::cli) fn is_terminal(phase: &str) -> bool {
     matches!(
         phase,
         "Succeeded" | "Complete" | "Failed" | "Denied" | "TimedOut" | "Revoked" | "Released"

@@ -4,8 +4,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::controllers::Pulse;
-use super::request::{self, Facts};
+use super::controllers::ControllerHealth;
+use super::request::{self, HolderInfo};
 use super::words;
 use crate::cli::table::{Cell, Table, Tone};
 use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
@@ -95,8 +95,8 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
     let status = limit.status.read();
     let ready = status.and_then(|it| it.conditions.get("Ready"));
     let broken = match (&limit.spec, &limit.status) {
-        (Parsed::Broken(why), _) => format!("spec: {why}"),
-        (_, Parsed::Broken(why)) => format!("status: {why}"),
+        (Parsed::Broken(error), _) => format!("spec: {error}"),
+        (_, Parsed::Broken(error)) => format!("status: {error}"),
         _ => "no controller has reconciled it yet".to_owned(),
     };
     LimitRow {
@@ -159,11 +159,11 @@ pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String
 impl LimitRow {
     /// Applies the controllers' health to the row. Without an active controller, the stored `Ready`
     /// condition is stale and is replaced.
-    pub(in crate::cli) fn under(mut self, pulse: &Pulse) -> Self {
-        let reason = match pulse {
-            Pulse::Leads(..) | Pulse::Unknown => return self,
-            Pulse::Silent(_) => Reason::NoController,
-            Pulse::Unserved => Reason::NamespaceNotServed,
+    pub(in crate::cli) fn with_health(mut self, health: &ControllerHealth) -> Self {
+        let reason = match health {
+            ControllerHealth::Leader(..) | ControllerHealth::Unknown => return self,
+            ControllerHealth::NoLeader(_) => Reason::NoController,
+            ControllerHealth::Unserved => Reason::NamespaceNotServed,
         };
         (self.ready, self.reason) = (None, reason.to_string());
         self
@@ -262,11 +262,11 @@ pub(in crate::cli) fn leases(limit: &LimitObject) -> Vec<(&Lease, bool)> {
 }
 
 /// Builds one row per holder of a limit or lock, oldest first.
-pub(in crate::cli) fn holders(limit: &LimitObject, facts: &Facts) -> Vec<HolderRow> {
+pub(in crate::cli) fn holders(limit: &LimitObject, holder_info: &HolderInfo) -> Vec<HolderRow> {
     let row = |(lease, adopted): (&Lease, bool)| {
         let (slots, mode) = words::parts(lease.amount);
-        let fact = facts.get(&lease.uid);
-        let read = fact.and_then(Option::as_ref);
+        let lookup = holder_info.get(&lease.uid);
+        let read = lookup.and_then(Option::as_ref);
         HolderRow {
             kind: request::kind(lease.kind),
             namespace: lease.namespace.to_string(),
@@ -278,7 +278,7 @@ pub(in crate::cli) fn holders(limit: &LimitObject, facts: &Facts) -> Vec<HolderR
             token: lease.token.0,
             attempt: lease.attempt.to_string(),
             adopted,
-            phase: fact.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
+            phase: lookup.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
             holder: read.and_then(|it| it.holder.clone()),
             owner: read.and_then(|it| it.owner.clone()),
         }
@@ -320,7 +320,7 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
 }
 
 /// Returns `quarantined` or `paused` if the limit grants nothing even when slots are free.
-pub(in crate::cli) fn stands_still(limit: &LimitObject) -> Option<&'static str> {
+pub(in crate::cli) fn halted_state(limit: &LimitObject) -> Option<&'static str> {
     match limit.spec.read().map(|spec| spec.mode) {
         _ if limit.set_aside.is_some() => Some("quarantined"),
         Some(Mode::Paused) => Some("paused"),

@@ -17,11 +17,11 @@ use kube::config::Config;
 use super::{Namespace, kuberc};
 use crate::cli::error::CliError;
 use crate::client::{self, ServerClock};
-use crate::controller::lists::Listed;
+use crate::controller::lists::Listable;
 
 /// The timeout for the start of a response. A healthy server responds within a second, and an
 /// unresponsive one must not hang a script.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connect timeout, and the idle timeout within a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -60,7 +60,7 @@ pub(in crate::cli) struct Server {
 }
 
 /// Returns the API handle for a kind, in a namespace or cluster-wide.
-pub(in crate::cli) fn api<K: Listed>(
+pub(in crate::cli) fn api<K: Listable>(
     client: &Client,
     resource: &ApiResource,
     namespace: Option<&str>,
@@ -78,7 +78,7 @@ impl Connection {
         config.connect_timeout = Some(READ_TIMEOUT);
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        Ok(client::connect_within(config, ANSWERS_WITHIN).await?)
+        Ok(client::connect_within(config, RESPONSE_TIMEOUT).await?)
     }
 
     async fn config(&self) -> Result<Config, CliError> {
@@ -88,7 +88,7 @@ impl Connection {
         let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
         let config = client::configuration_of(file, context).await?;
         if let Some(plugin) = client::plugin_of(&config) {
-            kuberc::permit(plugin)?;
+            kuberc::check_plugin(plugin)?;
         }
         Ok(self.config.get_or_init(|| config).clone())
     }
@@ -99,13 +99,17 @@ impl Scope {
     /// connections.
     pub(in crate::cli) async fn config(&self) -> Result<(Config, String), CliError> {
         let config = self.connection.config().await?;
-        let namespace = self.at_hand(&config.default_namespace).to_owned();
+        let namespace = self
+            .effective_namespace(&config.default_namespace)
+            .to_owned();
         Ok((config, namespace))
     }
 
     pub(in crate::cli) async fn open(&self) -> Result<Server, CliError> {
         let (client, clock) = self.connection.open().await?;
-        let namespace = self.at_hand(client.default_namespace()).to_owned();
+        let namespace = self
+            .effective_namespace(client.default_namespace())
+            .to_owned();
         Ok(Server {
             namespace,
             client,
@@ -114,17 +118,17 @@ impl Scope {
     }
 
     /// Returns the namespace given on the command line, if any.
-    pub(in crate::cli) fn named(&self) -> Option<&str> {
+    pub(in crate::cli) fn explicit_namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
 
     /// Returns the effective namespace. An empty context namespace means `default`, never all
     /// namespaces.
-    fn at_hand<'a>(&'a self, of_context: &'a str) -> &'a str {
-        match (&self.namespace, of_context) {
+    fn effective_namespace<'a>(&'a self, context_namespace: &'a str) -> &'a str {
+        match (&self.namespace, context_namespace) {
             (Some(namespace), _) => namespace,
             (None, "") => "default",
-            (None, of_context) => of_context,
+            (None, context_namespace) => context_namespace,
         }
     }
 }

@@ -13,8 +13,8 @@ use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 
 use super::controllers::Controllers;
-use super::request::RequestRead;
-use super::waiting::{Reader, Unseen};
+use super::request::RequestInfo;
+use super::waiting::{HiddenRequests, Reader};
 use super::{Server, events, limits};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
@@ -36,32 +36,32 @@ pub(in crate::cli) struct Snapshot {
     /// The health of the controllers.
     pub(in crate::cli) controllers: Controllers,
     /// The gaps in this snapshot that are due to missing permissions.
-    pub(in crate::cli) rights: Rights,
+    pub(in crate::cli) visibility: Visibility,
     /// The pods, claims and Jobs that were read.
-    pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestRead>>,
+    pub(in crate::cli) requests: BTreeMap<Uid, Arc<RequestInfo>>,
     /// The latest event of each request, where loaded.
-    pub(in crate::cli) heard: BTreeMap<Uid, events::Word>,
+    pub(in crate::cli) events: BTreeMap<Uid, events::EventSummary>,
 }
 
 /// The parts of the cluster state that the user does not have permission to read.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Rights {
+pub(in crate::cli) struct Visibility {
     /// Warnings that describe the missing data.
     pub(in crate::cli) notes: Vec<String>,
     /// The namespaces whose limits and locks were read. `None` means all.
-    pub(in crate::cli) only: Option<BTreeSet<String>>,
+    pub(in crate::cli) readable_namespaces: Option<BTreeSet<String>>,
     /// The waiting requests that may be missing.
-    pub(in crate::cli) unseen: Unseen,
+    pub(in crate::cli) hidden: HiddenRequests,
     /// Whether the labels of a queried namespace are unreadable, so that namespace selectors cannot
     /// be evaluated for it.
     pub(in crate::cli) lacks_labels: bool,
 }
 
-impl Rights {
+impl Visibility {
     /// Records that some requests may be missing, with a note for the user.
-    pub(in crate::cli) fn lack(&mut self, unseen: Unseen, why: String) {
-        self.unseen = self.unseen.max(unseen);
-        self.notes.push(why);
+    pub(in crate::cli) fn mark_hidden(&mut self, hidden: HiddenRequests, note: String) {
+        self.hidden = self.hidden.max(hidden);
+        self.notes.push(note);
     }
 }
 
@@ -71,28 +71,28 @@ impl Snapshot {
     pub(in crate::cli) async fn read(
         server: &Server,
         namespaces: &BTreeSet<String>,
-        besides: Vec<RequestRead>,
+        extra: Vec<RequestInfo>,
         priority_max: Option<i32>,
     ) -> Result<Self, CliError> {
-        let mut rights = Rights::default();
-        let found = read_limits(server, namespaces, &mut rights).await?;
-        let labels = match found.iter().any(limits::selects) {
-            true => read_labels(server, namespaces, &mut rights).await?,
+        let mut visibility = Visibility::default();
+        let found = read_limits(server, namespaces, &mut visibility).await?;
+        let labels = match found.iter().any(limits::has_namespace_selector) {
+            true => read_labels(server, namespaces, &mut visibility).await?,
             false => Labels::new(),
         };
         let reader = Reader {
             server,
             namespaces,
-            wide: found.iter().any(serves_others),
+            cluster_wide: found.iter().any(serves_others),
             priority_max,
         };
         let controllers = Controllers::read(&server.client, &server.clock);
-        let (requests, controllers) = tokio::join!(reader.all(&mut rights), controllers);
+        let (requests, controllers) = tokio::join!(reader.all(&mut visibility), controllers);
         let mut requests = requests?;
-        requests.extend(besides);
-        let is_unsure = |it: &RequestRead| it.asks_above && !it.view.is_gate_open();
-        if requests.iter().any(is_unsure) {
-            rights.notes.push(
+        requests.extend(extra);
+        let is_uncertain = |it: &RequestInfo| it.raises_priority && !it.view.is_gate_open();
+        if requests.iter().any(is_uncertain) {
+            visibility.notes.push(
                 "some requests set a higher priority than their PriorityClass (or than 0, for a claim); the order shown ignores this unless you pass the controller's --max-priority"
                     .to_owned(),
             );
@@ -102,20 +102,20 @@ impl Snapshot {
         let requests = requests.into_iter().map(Arc::new);
         Ok(Self {
             controllers,
-            rights,
+            visibility,
             requests: requests.map(|it| (it.view.uid.clone(), it)).collect(),
             ..Self::of(found, views, labels, now)
         })
     }
 
     /// Loads the latest controller event of each pod. Each pod costs one API request.
-    pub(in crate::cli) async fn hear(
+    pub(in crate::cli) async fn load_events(
         &mut self,
         server: &Server,
         pods: impl IntoIterator<Item = (Uid, Name)>,
     ) {
-        let said = events::last(&server.client, pods).await;
-        self.heard.extend(said);
+        let reported_status = events::last(&server.client, pods).await;
+        self.events.extend(reported_status);
     }
 
     /// Feeds the objects into a new ledger and discards its effects.
@@ -136,10 +136,10 @@ impl Snapshot {
             tick: Tick(0),
             server: now,
         };
-        let mut tell = |command| ledger.handle(at, command);
+        let mut send = |command| ledger.handle(at, command);
         for (name, labels) in labels {
             let labels = Some(labels);
-            tell(Command::NamespaceSeen { name, labels });
+            send(Command::NamespaceSeen { name, labels });
         }
         let limits: BTreeMap<LimitKey, LimitObject> = found
             .into_iter()
@@ -147,14 +147,14 @@ impl Snapshot {
             .collect();
         for kind in [LimitKind::Limit, LimitKind::Lock] {
             let of_kind = limits.values().filter(|limit| limit.key.kind == kind);
-            tell(Command::LimitsListed {
+            send(Command::LimitsListed {
                 kind,
                 scope: None,
                 objects: of_kind.cloned().collect(),
             });
         }
         for view in requests {
-            tell(Command::RequestSeen(Box::new(view)));
+            send(Command::RequestSeen(Box::new(view)));
         }
         let epoch = ledger.epoch_needed();
         ledger.handle(at, Command::Lead { epoch });
@@ -164,34 +164,40 @@ impl Snapshot {
             limits,
             now,
             controllers: Controllers::default(),
-            rights: Rights::default(),
+            visibility: Visibility::default(),
             requests: BTreeMap::new(),
-            heard: BTreeMap::new(),
+            events: BTreeMap::new(),
         }
     }
 
     /// Returns the last status that a controller reported for a request, in an event or in the
     /// request's status.
-    pub(in crate::cli) fn said(&self, uid: &Uid) -> Option<&events::Word> {
-        let in_status = || self.requests.get(uid)?.said.as_ref();
-        self.heard.get(uid).or_else(in_status)
+    pub(in crate::cli) fn reported_status(&self, uid: &Uid) -> Option<&events::EventSummary> {
+        let in_status = || self.requests.get(uid)?.reported.as_ref();
+        self.events.get(uid).or_else(in_status)
     }
 
     /// Returns the controller's message about a missing limit or lock, if the user cannot read
     /// limits cluster-wide. The controller may know of a match in another namespace.
-    pub(in crate::cli) fn said_of_missing(&self, uid: &Uid, missing: &LimitKey) -> Option<&str> {
-        self.rights.only.as_ref()?;
-        let (reason, message) = self.said(uid)?;
+    pub(in crate::cli) fn missing_limit_message(
+        &self,
+        uid: &Uid,
+        missing: &LimitKey,
+    ) -> Option<&str> {
+        self.visibility.readable_namespaces.as_ref()?;
+        let (reason, message) = self.reported_status(uid)?;
         // Events have no field for the limit, but every `LimitNotFound` message starts with it.
-        let is_it = Reason::parse(reason) == Reason::LimitNotFound
+        let is_match = Reason::parse(reason) == Reason::LimitNotFound
             && message.starts_with(&missing.to_string());
-        is_it.then_some(message.as_str())
+        is_match.then_some(message.as_str())
     }
 
     /// Returns whether the limits and locks in the namespace of `limit` were read.
     pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
-        let only = self.rights.only.as_ref();
-        only.is_none_or(|only| only.contains(limit.namespace.as_str()))
+        let readable_namespaces = self.visibility.readable_namespaces.as_ref();
+        readable_namespaces.is_none_or(|readable_namespaces| {
+            readable_namespaces.contains(limit.namespace.as_str())
+        })
     }
 }
 
@@ -204,27 +210,27 @@ fn serves_others(limit: &LimitObject) -> bool {
 async fn read_limits(
     server: &Server,
     namespaces: &BTreeSet<String>,
-    rights: &mut Rights,
+    visibility: &mut Visibility,
 ) -> Result<Vec<LimitObject>, CliError> {
     match limits::list_both(&server.client, &server.clock, None).await {
         Err(error) if error.is_forbidden() => {}
         found => return found,
     }
-    let (mut found, mut only) = (Vec::new(), BTreeSet::new());
+    let (mut found, mut readable_namespaces) = (Vec::new(), BTreeSet::new());
     for namespace in namespaces {
         match limits::list_both(&server.client, &server.clock, Some(namespace)).await {
             Ok(more) => {
                 found.extend(more);
-                only.insert(namespace.clone());
+                readable_namespaces.insert(namespace.clone());
             }
             // Requests for these limits are then reported without a known cause.
-            Err(error) if error.is_forbidden() => rights.notes.push(format!(
+            Err(error) if error.is_forbidden() => visibility.notes.push(format!(
                 "you do not have permission to read limits and locks in namespace {namespace}"
             )),
             Err(error) => return Err(error),
         }
     }
-    rights.only = Some(only);
+    visibility.readable_namespaces = Some(readable_namespaces);
     Ok(found)
 }
 
@@ -245,7 +251,7 @@ pub(in crate::cli) async fn labels(client: &Client) -> Result<Labels, CliError> 
 async fn read_labels(
     server: &Server,
     namespaces: &BTreeSet<String>,
-    rights: &mut Rights,
+    visibility: &mut Visibility,
 ) -> Result<Labels, CliError> {
     match labels(&server.client).await {
         Err(error) if error.is_forbidden() => {}
@@ -260,8 +266,8 @@ async fn read_labels(
             found.push((name.as_str().into(), labels));
         }
     }
-    rights.lacks_labels = found.len() < namespaces.len();
-    rights.notes.push(
+    visibility.lacks_labels = found.len() < namespaces.len();
+    visibility.notes.push(
         "you do not have permission to read the labels of all namespaces, so requests from other namespaces may be missing for limits with a namespace selector"
             .to_owned(),
     );

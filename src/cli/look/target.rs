@@ -18,7 +18,7 @@ use crate::ledger::{LimitKey, LimitKind};
 
 /// Arguments that identify a limit or lock.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Named {
+pub(in crate::cli) struct TargetArgs {
     /// Limit or lock, such as matlab, build:worker-1, licences/ansys or lock/production.
     #[arg(value_name = "KEY")]
     key: String,
@@ -27,7 +27,7 @@ pub(in crate::cli) struct Named {
     lock: bool,
 }
 
-impl Named {
+impl TargetArgs {
     /// Connects and resolves KEY. An invalid key is reported before connecting.
     pub(in crate::cli) async fn open(&self, scope: &Scope) -> Result<(Server, LimitKey), CliError> {
         self.target("")?;
@@ -48,28 +48,28 @@ pub(in crate::cli) fn parse(
     is_lock: bool,
     namespace: &str,
 ) -> Result<LimitKey, CliError> {
-    let bad = |why: &dyn std::fmt::Display| {
+    let bad = |cause: &dyn std::fmt::Display| {
         CliError::Usage(format!(
-            "invalid limit or lock {text}: {why}. Specify a key such as matlab, build:worker-1, licences/ansys, or lock/production for a lock"
+            "invalid limit or lock {text}: {cause}. Specify a key such as matlab, build:worker-1, licences/ansys, or lock/production for a lock"
         ))
     };
     let kind_first = text
         .split_once('/')
-        .and_then(|(kind, rest)| Some((kind::spelled(kind)?, rest)));
+        .and_then(|(kind, rest)| Some((kind::parse(kind)?, rest)));
     let (kind, rest) = match kind_first {
         Some((LimitKind::Limit, _)) if is_lock => {
             return Err(bad(&"--lock conflicts with the kind prefix"));
         }
-        Some(said) => said,
+        Some(parsed) => parsed,
         None if is_lock => (LimitKind::Lock, text),
         None => (LimitKind::Limit, text),
     };
     let QualifiedKey {
         namespace: own,
         key,
-    } = qualified(rest).map_err(|why| bad(&why))?;
+    } = qualified(rest).map_err(|cause| bad(&cause))?;
     if kind == LimitKind::Lock {
-        key.check_lock().map_err(|why| bad(&why))?;
+        key.check_lock().map_err(|cause| bad(&cause))?;
     }
     let namespace = own.as_deref().unwrap_or(namespace);
     Ok(of(kind, namespace, &key))
@@ -82,7 +82,7 @@ pub(in crate::cli) fn of(kind: LimitKind, namespace: &str, key: &Key) -> LimitKe
 
 /// Formats arguments that identify a limit or lock regardless of the current namespace:
 /// `matlab -n team`.
-pub(in crate::cli) fn anywhere(target: &LimitKey) -> String {
+pub(in crate::cli) fn qualified_args(target: &LimitKey) -> String {
     format!("{} -n {}", target.short(), target.namespace)
 }
 
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn keys_as_in_annotations_and_kinds_as_for_kubectl() {
-        for (text, meant) in [
+        for (text, expected) in [
             ("gpu", "limit team/gpu"),
             ("gpu:worker-1", "limit team/gpu:worker-1"),
             ("gpu--worker-1", "limit team/gpu:worker-1"),
@@ -121,18 +121,18 @@ mod tests {
                 "limit team/gpu",
             ),
         ] {
-            let shown = parse(text, false, "team").unwrap().to_string();
-            assert_eq!(shown, meant, "{text}");
+            let displayed = parse(text, false, "team").unwrap().to_string();
+            assert_eq!(displayed, expected, "{text}");
         }
         let lock = parse("ops/deploy", true, "team").unwrap();
         assert_eq!(lock.to_string(), "lock ops/deploy");
-        assert_eq!(anywhere(&lock), "lock/deploy -n ops");
+        assert_eq!(qualified_args(&lock), "lock/deploy -n ops");
         assert_eq!(lock.other_kind().to_string(), "limit ops/deploy");
     }
 
     #[test]
     fn an_invalid_key_is_explained_with_examples() {
-        for (text, is_lock, why) in [
+        for (text, is_lock, cause) in [
             ("GPU", false, "'G' is not allowed"),
             ("", false, "a segment of the key is empty"),
             ("a/b/c", false, "'/' is not allowed"),
@@ -141,7 +141,7 @@ mod tests {
         ] {
             let error = parse(text, is_lock, "team").unwrap_err().to_string();
             assert!(
-                error.contains(why) && error.contains("lock/production"),
+                error.contains(cause) && error.contains("lock/production"),
                 "{error}"
             );
         }

@@ -4,12 +4,14 @@
 //! the controller's last message is used, or the cause is reported as unknown. Tested in
 //! `explain/tests.rs`.
 
-use super::controllers::{Pulse, is_idle, no_leader, no_service};
+use super::controllers::{
+    ControllerHealth, is_controller_absent, no_leader_message, unserved_message,
+};
 use super::snapshot::Snapshot;
-use super::waiting::Unseen;
+use super::waiting::HiddenRequests;
 use super::{limits, rows, words};
 use crate::ledger::{
-    Admits, LimitKey, LimitObject, Micros, Reason, RequestPhase, Span, Told, Uid, unread,
+    Admits, LimitKey, LimitObject, Micros, Reason, RequestPhase, RequestStatus, Span, Uid, unread,
 };
 
 /// The time within which a healthy controller counts a new request in the status of a limit or
@@ -18,47 +20,57 @@ const COUNTED_WITHIN: Span = Span::seconds(10);
 
 /// Returns the status of a request, or `None` if the ledger does not know it because it was just
 /// created or deleted.
-pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
-    let (namespace, pulse) = pulse(snapshot, uid);
-    let status = seen(snapshot, uid, &pulse)?;
+pub(in crate::cli) fn request_status(snapshot: &Snapshot, uid: &Uid) -> Option<RequestStatus> {
+    let (namespace, controller_health) = controller_health(snapshot, uid);
+    let status = observed_status(snapshot, uid, &controller_health)?;
     let is_granted = || {
         matches!(
             status.phase(),
             RequestPhase::Granting | RequestPhase::Aborting
         )
     };
-    Some(match pulse {
+    Some(match controller_health {
         _ if status.phase() == RequestPhase::Held => status,
-        Pulse::Unserved => with_reason(
+        ControllerHealth::Unserved => with_reason(
             &status,
             Reason::NamespaceNotServed.as_str(),
-            &no_service(&namespace),
+            &unserved_message(&namespace),
         ),
         // The user can fix such a request without waiting for a controller.
-        Pulse::Silent(_) if status.needs_attention && status.reason() != Reason::NoController => {
+        ControllerHealth::NoLeader(_)
+            if status.needs_attention && status.reason() != Reason::NoController =>
+        {
             status
         }
-        Pulse::Silent(since) => {
-            with_reason(&status, Reason::NoController.as_str(), &no_leader(since))
+        ControllerHealth::NoLeader(since) => with_reason(
+            &status,
+            Reason::NoController.as_str(),
+            &no_leader_message(since),
+        ),
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown if is_granted() => {
+            match overdue_grant_time(snapshot, uid) {
+                Some(since) => RequestStatus {
+                    message: format!(
+                        "its slots were recorded at {}, but its gate is still closed; usually an admission policy or webhook is denying updates to it. Check the controller log for details",
+                        words::display_time(since)
+                    ),
+                    ..status
+                },
+                None if controller_health == ControllerHealth::Unknown
+                    && status.phase() == RequestPhase::Granting =>
+                {
+                    RequestStatus {
+                        message: format!(
+                            "{}, provided that a controller is running (you do not have permission to check)",
+                            status.message
+                        ),
+                        ..status
+                    }
+                }
+                None => status,
+            }
         }
-        Pulse::Leads(..) | Pulse::Unknown if is_granted() => match recorded(snapshot, uid) {
-            Some(since) => Told {
-                message: format!(
-                    "its slots were recorded at {}, but its gate is still closed; usually an admission policy or webhook is denying updates to it. Check the controller log for details",
-                    words::moment(since)
-                ),
-                ..status
-            },
-            None if pulse == Pulse::Unknown && status.phase() == RequestPhase::Granting => Told {
-                message: format!(
-                    "{}, provided that a controller is running (you do not have permission to check)",
-                    status.message
-                ),
-                ..status
-            },
-            None => status,
-        },
-        Pulse::Leads(..) | Pulse::Unknown => status,
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown => status,
     })
 }
 
@@ -66,25 +78,30 @@ pub(in crate::cli) fn told(snapshot: &Snapshot, uid: &Uid) -> Option<Told> {
 ///
 /// A controller must serve the request's namespace and the namespaces of all its limits and locks,
 /// so the first unhealthy one wins.
-fn pulse(snapshot: &Snapshot, uid: &Uid) -> (String, Pulse) {
+fn controller_health(snapshot: &Snapshot, uid: &Uid) -> (String, ControllerHealth) {
     let own = snapshot.requests.get(uid);
     let own = own.map(|it| it.view.namespace.clone());
     let named = snapshot.ledger.names(uid).into_iter();
     let all = own.into_iter().chain(named.map(|it| it.namespace.clone()));
-    let mut pulses = all.map(|it| (it.to_string(), snapshot.controllers.of(it.as_str())));
-    let first = pulses.next().unwrap_or_default();
+    let mut healths = all.map(|it| (it.to_string(), snapshot.controllers.health_of(it.as_str())));
+    let first = healths.next().unwrap_or_default();
     match first.1 {
-        Pulse::Silent(_) | Pulse::Unserved => first,
-        Pulse::Leads(..) | Pulse::Unknown => {
-            let idle = |it: &(String, Pulse)| matches!(it.1, Pulse::Silent(_) | Pulse::Unserved);
-            pulses.find(idle).unwrap_or(first)
+        ControllerHealth::NoLeader(_) | ControllerHealth::Unserved => first,
+        ControllerHealth::Leader(..) | ControllerHealth::Unknown => {
+            let is_absent = |it: &(String, ControllerHealth)| {
+                matches!(
+                    it.1,
+                    ControllerHealth::NoLeader(_) | ControllerHealth::Unserved
+                )
+            };
+            healths.find(is_absent).unwrap_or(first)
         }
     }
 }
 
 /// Returns the grant time of a request that has a lease but is still gated, if opening the gate is
 /// overdue.
-fn recorded(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
+fn overdue_grant_time(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
     let names = snapshot.ledger.names(uid);
     let limits = names.iter().filter_map(|it| snapshot.limits.get(it));
     let mut leases = limits.flat_map(rows::entries).map(|it| it.0);
@@ -93,10 +110,14 @@ fn recorded(snapshot: &Snapshot, uid: &Uid) -> Option<Micros> {
 }
 
 /// Derives the status from limits, requests and events.
-fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
+fn observed_status(
+    snapshot: &Snapshot,
+    uid: &Uid,
+    controller_health: &ControllerHealth,
+) -> Option<RequestStatus> {
     let knows_all = |limit: &LimitKey| !snapshot.is_partly_read(limit);
     let status = snapshot.ledger.told(uid, knows_all)?;
-    let said = snapshot.said(uid).filter(|it| !it.0.is_empty());
+    let reported = snapshot.reported_status(uid).filter(|it| !it.0.is_empty());
     // The request is invalid, is being deleted, or has other gates, so its limits are irrelevant.
     if status.phase() == RequestPhase::Waiting
         && status.limit.is_none()
@@ -104,45 +125,52 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
     {
         return Some(status);
     }
-    let selects = |limit: &LimitKey| snapshot.limits.get(limit).is_some_and(limits::selects);
+    let selects = |limit: &LimitKey| {
+        snapshot
+            .limits
+            .get(limit)
+            .is_some_and(limits::has_namespace_selector)
+    };
     let unlabelled = status.limit.clone().filter(|limit| {
-        snapshot.rights.lacks_labels
+        snapshot.visibility.lacks_labels
             && status.reason() == Reason::NamespaceNotAllowed
             && selects(limit)
     });
-    if let Some(hidden) = hidden(snapshot, uid).or(unlabelled) {
-        return Some(match said {
+    if let Some(unreadable_limit) = unreadable_limit(snapshot, uid).or(unlabelled) {
+        return Some(match reported {
             Some((reason, message)) => with_reason(&status, reason, message),
             None => with_reason(
                 &status,
                 Reason::LimitNotReadable.as_str(),
-                &unread(&hidden.to_string()),
+                &unread(&unreadable_limit.to_string()),
             ),
         });
     }
     // No limit counts a request whose updates the API server rejects, so this must precede the
     // check for an unresponsive controller.
-    if let Some((reason, message)) = said
+    if let Some((reason, message)) = reported
         && Reason::parse(reason).is_controller_only()
     {
         return Some(with_reason(&status, reason, message));
     }
     if status.reason() == Reason::LimitNotFound
         && let Some(missing) = &status.limit
-        && let Some(message) = snapshot.said_of_missing(uid, missing)
+        && let Some(message) = snapshot.missing_limit_message(uid, missing)
     {
-        return Some(Told {
+        return Some(RequestStatus {
             brief: message.to_owned(),
             message: message.to_owned(),
             ..status
         });
     }
-    if is_unanswered(snapshot, uid, &status) {
-        let message = match pulse {
-            Pulse::Leads(..) => {
+    if is_unresponsive(snapshot, uid, &status) {
+        let message = match controller_health {
+            ControllerHealth::Leader(..) => {
                 "a leader is elected, but has not counted this request; check the controller log"
             }
-            Pulse::Unknown | Pulse::Silent(_) | Pulse::Unserved => {
+            ControllerHealth::Unknown
+            | ControllerHealth::NoLeader(_)
+            | ControllerHealth::Unserved => {
                 "no controller is responding, so nothing is being granted; run `sluice check` to diagnose"
             }
         };
@@ -152,21 +180,21 @@ fn seen(snapshot: &Snapshot, uid: &Uid, pulse: &Pulse) -> Option<Told> {
 }
 
 /// Returns one of the request's limits or locks that the user cannot read, if any.
-pub(in crate::cli) fn hidden(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
+pub(in crate::cli) fn unreadable_limit(snapshot: &Snapshot, uid: &Uid) -> Option<LimitKey> {
     let names = snapshot.ledger.names(uid);
     names.into_iter().find(|limit| !snapshot.has_read(limit))
 }
 
 /// Replaces the reason and message. `reason` is a string because it may come from a newer
 /// controller.
-fn with_reason(status: &Told, reason: &str, message: &str) -> Told {
+fn with_reason(status: &RequestStatus, reason: &str, message: &str) -> RequestStatus {
     let parsed = Reason::parse(reason);
-    Told {
+    RequestStatus {
         state: RequestPhase::Waiting.as_str(),
         reason: reason.to_owned().into(),
         brief: message.to_owned(),
         message: message.to_owned(),
-        needs_attention: parsed.is_controller_only() || is_idle(parsed),
+        needs_attention: parsed.is_controller_only() || is_controller_absent(parsed),
         limit: status.limit.clone(),
     }
 }
@@ -176,7 +204,7 @@ fn with_reason(status: &Told, reason: &str, message: &str) -> Told {
 /// That is the case if the request has waited longer than [`COUNTED_WITHIN`], but the status of its
 /// blocking limit or lock has neither a waiting count nor a lease for it. If no single limit blocks
 /// the request, this must hold for all of its limits.
-fn is_unanswered(snapshot: &Snapshot, uid: &Uid, status: &Told) -> bool {
+fn is_unresponsive(snapshot: &Snapshot, uid: &Uid, status: &RequestStatus) -> bool {
     let counts = |limit: &LimitObject| {
         let stored = limit.status.read();
         stored.is_none_or(|it| it.waiting > 0 || it.entries().any(|lease| lease.uid == *uid))
@@ -199,10 +227,10 @@ impl Snapshot {
     /// requests.
     pub(in crate::cli) fn is_partly_read(&self, limit: &LimitKey) -> bool {
         let spec = self.limits.get(limit).and_then(|it| it.spec.read());
-        match self.rights.unseen {
-            Unseen::Nothing => false,
-            Unseen::Others => spec.is_some_and(|it| it.admits != Admits::Same),
-            Unseen::All => true,
+        match self.visibility.hidden {
+            HiddenRequests::Nothing => false,
+            HiddenRequests::OtherNamespaces => spec.is_some_and(|it| it.admits != Admits::Same),
+            HiddenRequests::All => true,
         }
     }
 }

@@ -13,8 +13,8 @@ use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::{Client, ResourceExt as _};
 
 use super::health::{self, Problem, Severity};
-use super::request::{self, Facts, Places, READS_MAX};
-use super::target::anywhere;
+use super::request::{self, HolderInfo, ObjectKeys, READS_MAX};
+use super::target::qualified_args;
 use super::{limits, pods, rows};
 use crate::api::names;
 use crate::cli::objects::list_pages;
@@ -72,7 +72,7 @@ impl Unhealthy {
         // A StatefulSet reuses pod names, so a name could select the successor by the time the command runs.
         format!(
             "make sure that its containers have stopped, then run `sluice release {} --holder {} --force --reason 'containers have stopped'`",
-            anywhere(&self.limit),
+            qualified_args(&self.limit),
             self.lease.uid
         )
     }
@@ -122,10 +122,10 @@ pub(in crate::cli) async fn inspect(
         let held = held.filter(|it| !it.amount.is_rate() && only.is_none_or(|uid| *uid == it.uid));
         leases.extend(held.map(|lease| (*limit, lease)));
     }
-    let of_kind = |kind| request::places(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
-    let (mut places, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
-    let claims: Places = claims.into_iter().take(CLAIMS_MAX).collect();
-    let claims = request::facts(client, HolderKind::Claim, &claims).await;
+    let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
+    let (mut keys, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
+    let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
+    let claims = request::lookup(client, HolderKind::Claim, &claims).await;
     let pod_of = |claim: &Uid| {
         claims
             .get(claim)?
@@ -138,13 +138,13 @@ pub(in crate::cli) async fn inspect(
     };
     for (_, lease) in &leases {
         let pod = pod_of(&lease.uid);
-        places.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
+        keys.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
     }
-    let facts = read_pods(client, &places).await;
-    let nodes = read_nodes(client, &facts).await;
+    let holder_info = read_pods(client, &keys).await;
+    let nodes = read_nodes(client, &holder_info).await;
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
         let pod_ref = pod_of(&lease.uid);
-        let pod = facts
+        let pod = holder_info
             .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
             .as_ref();
         // A claim is revoked automatically when its pod has terminated or is gone.
@@ -162,40 +162,40 @@ pub(in crate::cli) async fn inspect(
         })
     });
     let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
-    remove_released(client, &facts, &mut unhealthy).await;
+    remove_released(client, &holder_info, &mut unhealthy).await;
     unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
     Report {
         unhealthy,
-        unread: places.len().saturating_sub(facts.len()),
+        unread: keys.len().saturating_sub(holder_info.len()),
     }
 }
 
-async fn read_pods(client: &Client, places: &Places) -> Facts {
-    let mut facts = Facts::new();
-    if places.len() > LOOKUPS_MAX {
+async fn read_pods(client: &Client, keys: &ObjectKeys) -> HolderInfo {
+    let mut holder_info = HolderInfo::new();
+    if keys.len() > LOOKUPS_MAX {
         let api = request::api(client, HolderKind::Pod, None);
         let managed = ListParams::default().labels(names::MANAGED);
         let listed = list_pages(&api, "pods", managed, |pod| {
             let uid = Uid::from(pod.uid().unwrap_or_default().as_str());
-            if places.contains_key(&uid)
+            if keys.contains_key(&uid)
                 && let Ok(pod) = pods::read(&pod, None)
             {
-                facts.insert(uid, Some(pod));
+                holder_info.insert(uid, Some(pod));
             }
         });
         // Pods that cannot be listed are looked up below, or counted as unread.
         let _ = listed.await;
     }
-    let mut rest = places.clone();
-    rest.retain(|uid, _| !facts.contains_key(uid));
-    let rest: Places = rest.into_iter().take(LOOKUPS_MAX).collect();
-    facts.extend(request::facts(client, HolderKind::Pod, &rest).await);
-    facts
+    let mut rest = keys.clone();
+    rest.retain(|uid, _| !holder_info.contains_key(uid));
+    let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
+    holder_info.extend(request::lookup(client, HolderKind::Pod, &rest).await);
+    holder_info
 }
 
 /// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.
-async fn read_nodes(client: &Client, facts: &Facts) -> BTreeMap<Name, bool> {
-    let mut pods: Vec<_> = facts.values().flatten().collect();
+async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name, bool> {
+    let mut pods: Vec<_> = holder_info.values().flatten().collect();
     pods.sort_by_key(|it| !(it.view.deleting || it.health.is_marked_not_ready));
     let mut names = BTreeSet::new();
     for node in pods.into_iter().filter_map(|it| it.view.node.clone()) {
@@ -218,8 +218,12 @@ async fn read_nodes(client: &Client, facts: &Facts) -> BTreeMap<Name, bool> {
 
 /// Removes pods that were deleted normally after their limit was read, which would otherwise look
 /// like holders that vanished without proof.
-async fn remove_released(client: &Client, facts: &Facts, unhealthy: &mut Vec<Unhealthy>) {
-    let is_gone = |it: &Unhealthy| matches!(facts.get(&it.lease.uid), Some(None));
+async fn remove_released(
+    client: &Client,
+    holder_info: &HolderInfo,
+    unhealthy: &mut Vec<Unhealthy>,
+) {
+    let is_gone = |it: &Unhealthy| matches!(holder_info.get(&it.lease.uid), Some(None));
     let keys: BTreeSet<LimitKey> = unhealthy
         .iter()
         .filter(|it| it.needs_proof && is_gone(it))
@@ -233,7 +237,7 @@ async fn remove_released(client: &Client, facts: &Facts, unhealthy: &mut Vec<Unh
             continue;
         };
         let limit = object.map(|it| translate::limit(key.kind, it));
-        let held = request::places(limit.iter().flat_map(rows::entries).map(|it| it.0));
+        let held = request::keys(limit.iter().flat_map(rows::entries).map(|it| it.0));
         unhealthy.retain(|it| it.limit != key || held.contains_key(&it.lease.uid));
     }
 }

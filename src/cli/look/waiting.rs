@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::request::RequestRead;
-use super::snapshot::Rights;
+use super::request::RequestInfo;
+use super::snapshot::Visibility;
 use super::{Server, claims, jobs, pods};
 use crate::cli::error::CliError;
 use crate::ledger::HolderKind;
 
 /// The waiting requests that may be missing because the user cannot read them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(in crate::cli) enum Unseen {
+pub(in crate::cli) enum HiddenRequests {
     #[default]
     Nothing,
     /// Requests in other namespaces, for limits that serve those namespaces.
-    Others,
+    OtherNamespaces,
     /// Requests in any namespace, including the queried ones.
     All,
 }
@@ -25,16 +25,19 @@ pub(super) struct Reader<'a> {
     /// The queried namespaces.
     pub(super) namespaces: &'a BTreeSet<String>,
     /// Whether requests in all other namespaces are relevant too.
-    pub(super) wide: bool,
+    pub(super) cluster_wide: bool,
     /// The controller's `--max-priority`.
     pub(super) priority_max: Option<i32>,
 }
 
 impl Reader<'_> {
     /// Reads all waiting pods, claims and Jobs. A failure to read claims or Jobs only adds a note.
-    pub(super) async fn all(&self, rights: &mut Rights) -> Result<Vec<RequestRead>, CliError> {
-        let mut found = self.read(HolderKind::Pod, "pods", rights).await?;
-        for (kind, plural, why_none) in [
+    pub(super) async fn all(
+        &self,
+        visibility: &mut Visibility,
+    ) -> Result<Vec<RequestInfo>, CliError> {
+        let mut found = self.read(HolderKind::Pod, "pods", visibility).await?;
+        for (kind, plural, not_found_note) in [
             (
                 HolderKind::Claim,
                 "claims",
@@ -46,15 +49,15 @@ impl Reader<'_> {
                 "this server does not serve the Job API",
             ),
         ] {
-            match self.read(kind, plural, rights).await {
+            match self.read(kind, plural, visibility).await {
                 Ok(more) => found.extend(more),
                 Err(error) if error.is_not_found() => {
-                    let note = format!("{why_none}, so there are no {plural}");
-                    rights.notes.push(note);
+                    let note = format!("{not_found_note}, so there are no {plural}");
+                    visibility.notes.push(note);
                 }
                 Err(error) => {
                     let note = format!("{error}; some waiting requests are not shown");
-                    rights.lack(Unseen::All, note);
+                    visibility.mark_hidden(HiddenRequests::All, note);
                 }
             }
         }
@@ -67,29 +70,33 @@ impl Reader<'_> {
         &self,
         kind: HolderKind,
         plural: &str,
-        rights: &mut Rights,
-    ) -> Result<Vec<RequestRead>, CliError> {
+        visibility: &mut Visibility,
+    ) -> Result<Vec<RequestInfo>, CliError> {
         let missing = |of: &str| {
             format!(
                 "you do not have permission to read {plural} in {of}; any that are waiting are not shown or counted"
             )
         };
-        if self.wide {
-            match self.list(kind, None, &mut rights.notes).await {
+        if self.cluster_wide {
+            match self.list(kind, None, &mut visibility.notes).await {
                 Err(error) if error.is_forbidden() => {
-                    rights.lack(Unseen::Others, missing("other namespaces"));
+                    visibility
+                        .mark_hidden(HiddenRequests::OtherNamespaces, missing("other namespaces"));
                 }
                 found => return found,
             }
         }
         let mut found = Vec::new();
         for namespace in self.namespaces {
-            match self.list(kind, Some(namespace), &mut rights.notes).await {
+            match self
+                .list(kind, Some(namespace), &mut visibility.notes)
+                .await
+            {
                 // The note about other namespaces was added above.
                 Err(error) if error.is_forbidden() => {
-                    if !self.wide || *namespace == self.server.namespace {
+                    if !self.cluster_wide || *namespace == self.server.namespace {
                         let note = missing(&format!("namespace {namespace}"));
-                        rights.lack(Unseen::All, note);
+                        visibility.mark_hidden(HiddenRequests::All, note);
                     }
                 }
                 more => found.extend(more?),
@@ -103,11 +110,13 @@ impl Reader<'_> {
         kind: HolderKind,
         namespace: Option<&str>,
         notes: &mut Vec<String>,
-    ) -> Result<Vec<RequestRead>, CliError> {
+    ) -> Result<Vec<RequestInfo>, CliError> {
         let (client, priority_max) = (&self.server.client, self.priority_max);
         match kind {
             HolderKind::Pod => pods::waiting(client, namespace, priority_max, notes).await,
-            HolderKind::Claim => claims::deciding_order(client, namespace, priority_max).await,
+            HolderKind::Claim => {
+                claims::list_affecting_order(client, namespace, priority_max).await
+            }
             HolderKind::Job => jobs::waiting(client, namespace, priority_max).await,
         }
     }
@@ -125,17 +134,17 @@ mod tests {
     /// Returns an empty mock server that responds with 404 for one kind.
     fn server(unknown: &'static str) -> Server {
         let service = tower::service_fn(move |request: Request<Body>| {
-            let (code, answer) = match request.uri().path().ends_with(unknown) {
+            let (code, response) = match request.uri().path().ends_with(unknown) {
                 true => (
                     404,
                     json!({"kind": "Status", "code": 404, "message": "not found"}),
                 ),
                 false => (200, json!({"metadata": {}, "items": []})),
             };
-            let answer = Response::builder()
+            let response = Response::builder()
                 .status(code)
-                .body(Body::from(answer.to_string().into_bytes()));
-            std::future::ready(answer)
+                .body(Body::from(response.to_string().into_bytes()));
+            std::future::ready(response)
         });
         Server {
             client: kube::Client::new(service, "team"),
@@ -159,13 +168,13 @@ mod tests {
             let reader = Reader {
                 server: &server(unknown),
                 namespaces: &["team".to_owned()].into(),
-                wide: false,
+                cluster_wide: false,
                 priority_max: None,
             };
-            let mut rights = Rights::default();
-            assert!(reader.all(&mut rights).await.unwrap().is_empty());
-            assert_eq!(rights.unseen, Unseen::Nothing);
-            assert_eq!(rights.notes, [why]);
+            let mut visibility = Visibility::default();
+            assert!(reader.all(&mut visibility).await.unwrap().is_empty());
+            assert_eq!(visibility.hidden, HiddenRequests::Nothing);
+            assert_eq!(visibility.notes, [why]);
         }
     }
 }

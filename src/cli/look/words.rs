@@ -27,7 +27,7 @@ pub(in crate::cli) fn time(at: Micros) -> String {
 }
 
 /// Formats a time for use in a message.
-pub(in crate::cli) fn moment(at: Micros) -> String {
+pub(in crate::cli) fn display_time(at: Micros) -> String {
     time(at).replace('T', " ").replace('Z', " UTC")
 }
 
@@ -76,10 +76,10 @@ pub(in crate::cli) fn short(kind: &str, name: &str) -> String {
 }
 
 /// Formats a count with a pluralized noun: `1 slot`, `2 slots`.
-pub(in crate::cli) fn counted(count: impl std::fmt::Display, what: &str) -> String {
+pub(in crate::cli) fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     match count.to_string().as_str() {
-        "1" => format!("1 {what}"),
-        many => format!("{many} {what}s"),
+        "1" => format!("1 {noun}"),
+        many => format!("{many} {noun}s"),
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::DynamicObject;
 
-use super::kind::is_meant;
+use super::kind::matches_kind;
 use crate::cli::table::printable;
 
 /// The one workload kind that owns its pods indirectly through Jobs.
@@ -37,13 +37,13 @@ pub(in crate::cli) struct Workload {
 
 /// The ownership metadata of a pod.
 #[derive(Clone, Copy)]
-pub(in crate::cli) struct Made<'a> {
+pub(in crate::cli) struct OwnerInfo<'a> {
     controller: Option<&'a OwnerReference>,
     template: Option<&'a String>,
 }
 
-impl<'a> Made<'a> {
-    pub(in crate::cli) fn by(
+impl<'a> OwnerInfo<'a> {
+    pub(in crate::cli) fn new(
         owners: &'a [OwnerReference],
         labels: Option<&'a BTreeMap<String, String>>,
     ) -> Self {
@@ -54,19 +54,20 @@ impl<'a> Made<'a> {
     }
 }
 
-impl<'a> From<&'a DynamicObject> for Made<'a> {
+impl<'a> From<&'a DynamicObject> for OwnerInfo<'a> {
     fn from(pod: &'a DynamicObject) -> Self {
         let owners = pod.metadata.owner_references.as_deref();
-        Self::by(owners.unwrap_or_default(), pod.metadata.labels.as_ref())
+        Self::new(owners.unwrap_or_default(), pod.metadata.labels.as_ref())
     }
 }
 
 impl Workload {
     /// Parses `job/render`, or `job.batch/render` as printed by kubectl.
-    pub(in crate::cli) fn spelled(text: &str) -> Option<Self> {
+    pub(in crate::cli) fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once('/')?;
         let mut kinds = KINDS.iter();
-        let (kind, ..) = kinds.find(|(name, group, short)| is_meant(kind, name, group, short))?;
+        let (kind, ..) =
+            kinds.find(|(name, group, short)| matches_kind(kind, name, group, short))?;
         let plain = !name.is_empty() && !name.contains('/');
         plain.then(|| Self {
             kind,
@@ -76,10 +77,10 @@ impl Workload {
 
     /// Returns the workload of a pod. For a Deployment's pod, this is the Deployment rather than
     /// the ReplicaSet.
-    pub(in crate::cli) fn of<'a>(pod: impl Into<Made<'a>>) -> Option<Self> {
-        let made = pod.into();
-        let owner = Self::owner(made)?;
-        let of_deployment = made
+    pub(in crate::cli) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
+        let info = pod.into();
+        let owner = Self::owner(info)?;
+        let of_deployment = info
             .template
             .and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
         Some(match of_deployment {
@@ -92,8 +93,8 @@ impl Workload {
     }
 
     /// Returns the direct owner of a pod. For a Deployment's pod, this is the ReplicaSet.
-    fn owner(made: Made<'_>) -> Option<Self> {
-        let owner = made.controller?;
+    fn owner(info: OwnerInfo<'_>) -> Option<Self> {
+        let owner = info.controller?;
         let (kind, ..) = KINDS.iter().find(|it| it.0 == owner.kind)?;
         Some(Self {
             kind,
@@ -108,9 +109,9 @@ impl Workload {
     }
 
     /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
-    pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<Made<'a>>) -> bool {
-        let made = pod.into();
-        [Self::of(made), Self::owner(made)]
+    pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
+        let info = pod.into();
+        [Self::of(info), Self::owner(info)]
             .iter()
             .flatten()
             .any(|it| it == self)
@@ -118,16 +119,16 @@ impl Workload {
 }
 
 /// Formats the owner of a pod for display. The owner can be any controller, such as a RayCluster.
-pub(in crate::cli) fn shown(made: Made<'_>) -> Option<String> {
-    let owner = made.controller?;
+pub(in crate::cli) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
+    let owner = info.controller?;
     let of_any = || format!("{} {}", owner.kind, owner.name);
-    let shown = Workload::of(made).map_or_else(of_any, |workload| workload.to_string());
-    Some(printable(&shown))
+    let display_owner = Workload::of(info).map_or_else(of_any, |workload| workload.to_string());
+    Some(printable(&display_owner))
 }
 
 /// Returns the `pod-template-hash` of a Deployment's pod.
-pub(in crate::cli) fn template(made: Made<'_>) -> Option<String> {
-    made.template.cloned()
+pub(in crate::cli) fn template(info: OwnerInfo<'_>) -> Option<String> {
+    info.template.cloned()
 }
 
 impl std::fmt::Display for Workload {
@@ -145,7 +146,7 @@ mod tests {
 
     #[test]
     fn workloads_as_kubectl_writes_them() {
-        for (text, shown) in [
+        for (text, display_owner) in [
             ("job/render", Some("Job render")),
             ("Deploy/web", Some("Deployment web")),
             ("sts/db", Some("StatefulSet db")),
@@ -162,8 +163,8 @@ mod tests {
             ("render", None),
             ("job/", None),
         ] {
-            let found = Workload::spelled(text).map(|it| it.to_string());
-            assert_eq!(found.as_deref(), shown, "{text}");
+            let found = Workload::parse(text).map(|it| it.to_string());
+            assert_eq!(found.as_deref(), display_owner, "{text}");
         }
     }
 
@@ -191,12 +192,12 @@ mod tests {
             ("rs/web-7d9f", true),
             ("rs/web", false),
         ] {
-            assert_eq!(Workload::spelled(name).unwrap().owns(&pod), owns, "{name}");
+            assert_eq!(Workload::parse(name).unwrap().owns(&pod), owns, "{name}");
         }
         pod.metadata.owner_references = owner("Job").unwrap();
         assert_eq!(Workload::of(&pod).unwrap().to_string(), "Job web-7d9f");
         pod.metadata.owner_references = owner("RayCluster").unwrap();
         assert_eq!(Workload::of(&pod), None);
-        assert_eq!(shown((&pod).into()).unwrap(), "RayCluster web-7d9f");
+        assert_eq!(display_owner((&pod).into()).unwrap(), "RayCluster web-7d9f");
     }
 }

@@ -9,7 +9,7 @@ use crate::controller::translate::RELEASES_MAX;
 use crate::ledger::{LimitKey, Uid};
 
 /// Maximum number of retries after a write conflict.
-const TRIES_MAX: u32 = 30;
+const RETRIES_MAX: u32 = 30;
 
 /// Adds the holder's uid to the annotation if `present`, and removes it otherwise. Other uids are
 /// preserved. Retries on conflict.
@@ -18,14 +18,15 @@ pub(super) async fn annotate(
     target: &LimitKey,
     limit_uid: &Uid,
     holder: &Uid,
-    wanted: bool,
+    present: bool,
 ) -> Result<(), CliError> {
-    let mut tries = 0_u32;
+    let mut retries = 0_u32;
     loop {
         let object = limits::get(server, target).await?;
-        super::same(target, limit_uid, &object)?;
+        super::ensure_same_limit(target, limit_uid, &object)?;
         let before = pods::annotation(&object, names::RELEASE).unwrap_or_default();
-        let Some(value) = listed(before, holder, wanted).map_err(CliError::Unfinished)? else {
+        let Some(value) = updated_value(before, holder, present).map_err(CliError::Unfinished)?
+        else {
             return Ok(());
         };
         let version = &object.metadata.resource_version;
@@ -36,8 +37,8 @@ pub(super) async fn annotate(
             Err(CliError::Server {
                 source: kube::Error::Api(status),
                 ..
-            }) if status.is_conflict() && tries < TRIES_MAX => {
-                tries = tries.saturating_add(1);
+            }) if status.is_conflict() && retries < RETRIES_MAX => {
+                retries = retries.saturating_add(1);
             }
             Err(error) => return Err(error),
         }
@@ -46,13 +47,13 @@ pub(super) async fn annotate(
 
 /// Returns the annotation value with `uid` added or removed, or `None` if it is unchanged. `null`
 /// deletes the annotation.
-fn listed(before: &str, uid: &Uid, wanted: bool) -> Result<Option<Value>, String> {
+fn updated_value(before: &str, uid: &Uid, present: bool) -> Result<Option<Value>, String> {
     let uids = before.split(',').map(str::trim).filter(|it| !it.is_empty());
     let mut uids: Vec<&str> = uids.collect();
-    if uids.contains(&uid.as_str()) == wanted {
+    if uids.contains(&uid.as_str()) == present {
         return Ok(None);
     }
-    if !wanted {
+    if !present {
         uids.retain(|it| *it != uid.as_str());
         let rest = (!uids.is_empty()).then(|| uids.join(","));
         return Ok(Some(rest.into()));
@@ -74,13 +75,20 @@ mod tests {
     #[test]
     fn the_annotation_keeps_what_others_wrote() {
         let uid: Uid = "b".into();
-        assert_eq!(listed("a", &uid, true), Ok(Some("a,b".into())));
-        assert_eq!(listed("", &uid, true), Ok(Some("b".into())));
-        assert_eq!(listed("a, b", &uid, true), Ok(None));
-        assert_eq!(listed("a, b ,c", &uid, false), Ok(Some("a,c".into())));
-        assert_eq!(listed("b", &uid, false), Ok(Some(Value::Null)));
-        assert_eq!(listed("a", &uid, false), Ok(None));
+        assert_eq!(updated_value("a", &uid, true), Ok(Some("a,b".into())));
+        assert_eq!(updated_value("", &uid, true), Ok(Some("b".into())));
+        assert_eq!(updated_value("a, b", &uid, true), Ok(None));
+        assert_eq!(
+            updated_value("a, b ,c", &uid, false),
+            Ok(Some("a,c".into()))
+        );
+        assert_eq!(updated_value("b", &uid, false), Ok(Some(Value::Null)));
+        assert_eq!(updated_value("a", &uid, false), Ok(None));
         let full = vec!["x"; RELEASES_MAX].join(",");
-        assert!(listed(&full, &uid, true).unwrap_err().contains("1000 uids"));
+        assert!(
+            updated_value(&full, &uid, true)
+                .unwrap_err()
+                .contains("1000 uids")
+        );
     }
 }

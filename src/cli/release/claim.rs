@@ -13,41 +13,41 @@ use crate::cli::until;
 use crate::ledger::HolderKind;
 
 /// Releases the named claim and waits for the controller to free its slots.
-pub(super) async fn give_back(
+pub(super) async fn release(
     server: &Server,
     name: &ObjectName,
     deadline: Instant,
 ) -> Result<(), CliError> {
-    let place = format!("claim {}/{}", server.namespace, &**name);
+    let label = format!("claim {}/{}", server.namespace, &**name);
     let api = request::api(&server.client, HolderKind::Claim, Some(&server.namespace));
-    let Some(object) = find(&api, name, &place).await? else {
+    let Some(object) = find(&api, name, &label).await? else {
         return Err(CliError::Missing(format!(
-            "{place} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
+            "{label} does not exist, and may already have been released; use `kubectl get slotclaims -n {}` to list claims",
             server.namespace
         )));
     };
     let read = claims::read(object.clone(), None);
-    if request::is_over(&read.phase) {
-        return output::say(&format!("{place} has already finished ({})", read.phase));
+    if request::is_terminal(&read.phase) {
+        return output::print_line(&format!("{label} has already finished ({})", read.phase));
     }
     let session = object.data["spec"]["session"].as_str().unwrap_or_default();
-    let steps = json!([
+    let operations = json!([
         {"op": "test", "path": "/metadata/uid", "value": object.metadata.uid},
         {"op": "test", "path": "/spec/session", "value": session},
         {"op": "add", "path": "/spec/release", "value": true},
     ]);
-    let released = patch_json(&api, name, steps).await;
-    released.map_err(|source| failed(format!("failed to release {place}"), source))?;
-    let free = until::seen(deadline, async || {
-        let now = find(&api, name, &place).await?;
+    let released = patch_json(&api, name, operations).await;
+    released.map_err(|source| failed(format!("failed to release {label}"), source))?;
+    let free = until::poll_until(deadline, async || {
+        let now = find(&api, name, &label).await?;
         let same = now.filter(|it| it.metadata.uid == object.metadata.uid);
-        let is_free = same.is_none_or(|it| request::is_over(&claims::read(it, None).phase));
+        let is_free = same.is_none_or(|it| request::is_terminal(&claims::read(it, None).phase));
         Ok::<_, CliError>(is_free.then_some(()))
     });
     match free.await? {
-        Some(()) => output::say(&format!("{place} is released, and its slots are free")),
+        Some(()) => output::print_line(&format!("{label} is released, and its slots are free")),
         None => Err(CliError::Unfinished(format!(
-            "{place} is released, but no controller has freed its slots yet; use `sluice check` to verify that one is running"
+            "{label} is released, but no controller has freed its slots yet; use `sluice check` to verify that one is running"
         ))),
     }
 }
@@ -55,8 +55,8 @@ pub(super) async fn give_back(
 async fn find(
     api: &Api<DynamicObject>,
     name: &str,
-    place: &str,
+    label: &str,
 ) -> Result<Option<DynamicObject>, CliError> {
     let found = api.get_opt(name).await;
-    found.map_err(|source| failed(format!("failed to read {place}"), source))
+    found.map_err(|source| failed(format!("failed to read {label}"), source))
 }

@@ -5,9 +5,9 @@ use k8s_openapi::api::events::v1::Event;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Value, json};
 
-use super::Holder;
+use super::ReleaseTarget;
 use crate::api::names;
-use crate::cli::error::{CliError, failed, unrendered};
+use crate::cli::error::{CliError, failed, render_error};
 use crate::cli::look::{Server, kind};
 use crate::client::random;
 use crate::ledger::{LimitKey, Micros};
@@ -20,7 +20,7 @@ pub(super) async fn record(
     server: &Server,
     target: &LimitKey,
     object: &DynamicObject,
-    holder: &Holder,
+    holder: &ReleaseTarget,
     reason: &str,
 ) -> Result<(), CliError> {
     let user = user(server).await;
@@ -30,7 +30,7 @@ pub(super) async fn record(
     );
     let now = Micros(server.clock.micros());
     let event = event(target, object, &note, now);
-    let event: Event = serde_json::from_value(event).map_err(unrendered)?;
+    let event: Event = serde_json::from_value(event).map_err(render_error)?;
     let api: Api<Event> = Api::namespaced(server.client.clone(), target.namespace.as_str());
     let created = api.create(&PostParams::default(), &event).await;
     created.map(|_| ()).map_err(|source| {
@@ -46,9 +46,9 @@ pub(super) async fn record(
 async fn user(server: &Server) -> String {
     let reviews: Api<SelfSubjectReview> = Api::all(server.client.clone());
     let review = SelfSubjectReview::default();
-    let answer = reviews.create(&PostParams::default(), &review).await;
+    let response = reviews.create(&PostParams::default(), &review).await;
     // The event is still useful without the name, which is also in the server's audit log.
-    let name = answer.ok().and_then(|it| it.status?.user_info?.username);
+    let name = response.ok().and_then(|it| it.status?.user_info?.username);
     name.unwrap_or_else(|| "an unknown user".to_owned())
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
 
-use super::uses::{Holder, host};
+use super::uses::{HolderHosts, normalize_host};
 use crate::api::SlotClaim;
 use crate::cli::error::CliError;
 use crate::cli::look::{Server, rows};
@@ -15,14 +15,17 @@ use crate::ledger::{HolderKind, Lease, LimitObject};
 
 /// Host names of the scheduled pods in a namespace, indexed by pod name and by pod or owner uid.
 #[derive(Default)]
-struct Pods {
+struct PodHosts {
     by_name: BTreeMap<String, BTreeSet<String>>,
     by_uid: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// Returns the holders of `limit` with their host names.
-pub(super) async fn read(server: &Server, limit: &LimitObject) -> Result<Vec<Holder>, CliError> {
-    let mut pods: BTreeMap<&str, Pods> = BTreeMap::new();
+pub(super) async fn read(
+    server: &Server,
+    limit: &LimitObject,
+) -> Result<Vec<HolderHosts>, CliError> {
+    let mut pods: BTreeMap<&str, PodHosts> = BTreeMap::new();
     let mut claims: BTreeMap<&str, BTreeMap<String, SlotClaim>> = BTreeMap::new();
     for (lease, _) in rows::entries(limit) {
         let namespace = lease.namespace.as_str();
@@ -40,7 +43,7 @@ pub(super) async fn read(server: &Server, limit: &LimitObject) -> Result<Vec<Hol
         let namespace = lease.namespace.as_str();
         let claims = claims.get(namespace);
         let claim = claims.and_then(|it| it.get(lease.uid.as_str()));
-        Holder {
+        HolderHosts {
             slots: lease.amount.units(),
             names: pods
                 .get(namespace)
@@ -54,7 +57,7 @@ pub(super) async fn read(server: &Server, limit: &LimitObject) -> Result<Vec<Hol
 }
 
 /// Returns the host names and addresses of one holder.
-fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &Pods) -> BTreeSet<String> {
+fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &PodHosts) -> BTreeSet<String> {
     let Some(claim) = claim else {
         return pods
             .by_uid
@@ -64,23 +67,32 @@ fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &Pods) -> BTreeSet<S
     };
     // The default descriptions are `host: program` and `host, process 7`.
     let holder = claim.spec.holder.as_str();
-    let on = holder.split([':', ',', ' ']).next().unwrap_or_default();
+    let host_name = holder.split([':', ',', ' ']).next().unwrap_or_default();
     let pod = claim.spec.pod_ref.as_ref().map(|pod| pod.name.as_str());
-    let mut names: BTreeSet<String> = [host(on)].into_iter().filter(|it| !it.is_empty()).collect();
+    let mut names: BTreeSet<String> = [normalize_host(host_name)]
+        .into_iter()
+        .filter(|it| !it.is_empty())
+        .collect();
     // A process in a pod uses the pod's host name.
-    for name in [Some(on), pod].into_iter().flatten() {
-        names.extend(pods.by_name.get(&host(name)).into_iter().flatten().cloned());
+    for name in [Some(host_name), pod].into_iter().flatten() {
+        names.extend(
+            pods.by_name
+                .get(&normalize_host(name))
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
     }
     names
 }
 
-async fn pods_of(server: &Server, namespace: &str) -> Result<Pods, CliError> {
+async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError> {
     let api: Api<Pod> = Api::namespaced(server.client.clone(), namespace);
     let what = format!("pods in namespace {namespace}");
     let all = list_all(&api, &what, |pod| {
         pod.spec.as_ref().is_some_and(|it| it.node_name.is_some())
     });
-    let mut pods = Pods::default();
+    let mut pods = PodHosts::default();
     for pod in all.await? {
         let names = names(&pod);
         let owners = pod.owner_references().iter().map(|owner| owner.uid.clone());
@@ -90,7 +102,7 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<Pods, CliError> {
                 .or_default()
                 .extend(names.iter().cloned());
         }
-        pods.by_name.insert(host(&pod.name_any()), names);
+        pods.by_name.insert(normalize_host(&pod.name_any()), names);
     }
     Ok(pods)
 }
@@ -107,7 +119,7 @@ fn names(pod: &Pod) -> BTreeSet<String> {
         .into_iter()
         .flatten();
     names.extend(addresses.map(|it| it.ip.clone()));
-    names.iter().map(|name| host(name)).collect()
+    names.iter().map(|name| normalize_host(name)).collect()
 }
 
 #[cfg(test)]

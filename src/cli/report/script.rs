@@ -12,11 +12,11 @@ use crate::cli::error::CliError;
 use crate::cli::table::printable;
 
 /// Maximum run time of the script.
-const ENDS_WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum output size, in bytes.
 const BYTES_MAX: u64 = 4_000_000;
 /// Maximum count on one line.
-const NUMBER_MAX: u64 = 1_000_000;
+const COUNT_MAX: u64 = 1_000_000;
 /// Maximum number of characters of a line to quote in an error.
 const QUOTED_CHARS: usize = 80;
 
@@ -27,10 +27,11 @@ pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
         return Err(CliError::Usage("no command specified".to_owned()));
     };
     let name = printable(&program.to_string_lossy());
-    let failed = |why: String| CliError::Unfinished(format!("{name} {why}; nothing was reported"));
-    let (status, printed) = tokio::time::timeout(ENDS_WITHIN, output(program, arguments))
+    let failed =
+        |reason: String| CliError::Unfinished(format!("{name} {reason}; nothing was reported"));
+    let (status, printed) = tokio::time::timeout(TIMEOUT, output(program, arguments))
         .await
-        .map_err(|_| failed(format!("timed out after {} s", ENDS_WITHIN.as_secs())))?
+        .map_err(|_| failed(format!("timed out after {} s", TIMEOUT.as_secs())))?
         .map_err(|error| failed(format!("could not be run: {error}")))?;
     if printed.len() as u64 > BYTES_MAX {
         return Err(failed(format!("printed more than {BYTES_MAX} bytes")));
@@ -38,7 +39,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
     if !status.success() {
         return Err(failed(format!("failed ({status})")));
     }
-    read(&String::from_utf8_lossy(&printed)).map_err(failed)
+    parse_uses(&String::from_utf8_lossy(&printed)).map_err(failed)
 }
 
 /// Runs the script and captures its stdout; stderr is inherited. Dropping the future kills the
@@ -62,7 +63,7 @@ async fn output(
 }
 
 /// Parses lines of the form `NAME [COUNT]`. The count defaults to 1.
-fn read(text: &str) -> Result<Vec<Use>, String> {
+fn parse_uses(text: &str) -> Result<Vec<Use>, String> {
     let mut uses = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let mut words = line.split_whitespace();
@@ -72,7 +73,7 @@ fn read(text: &str) -> Result<Vec<Use>, String> {
             (Some(_), Some(number), None) => number.parse().ok(),
             _ => None,
         };
-        let Some(number) = number.filter(|it| *it <= NUMBER_MAX) else {
+        let Some(number) = number.filter(|it| *it <= COUNT_MAX) else {
             let quoted: String = line.chars().take(QUOTED_CHARS).collect();
             return Err(format!(
                 "printed {:?} in line {}; expected a name and an optional count",
@@ -96,35 +97,38 @@ mod tests {
 
     #[test]
     fn lines_are_names_with_numbers() {
-        let uses = read("\nws-17\r\n  10.0.0.7 12\nws-17 0\n").unwrap();
+        let uses = parse_uses("\nws-17\r\n  10.0.0.7 12\nws-17 0\n").unwrap();
         let expected = [("ws-17", 1), ("10.0.0.7", 12), ("ws-17", 0)];
         assert_eq!(uses, expected.map(|(name, number)| Use::new(name, number)));
-        assert_eq!(read("").unwrap(), []);
+        assert_eq!(parse_uses("").unwrap(), []);
     }
 
     #[test]
     fn what_is_no_use_is_refused_with_its_line() {
-        for wrong in ["a 1\nb two", "a 1\nb 1 2", "a\nb -3", "a\nb 99999999"] {
-            assert!(read(wrong).unwrap_err().contains("in line 2"), "{wrong}");
+        for invalid in ["a 1\nb two", "a 1\nb 1 2", "a\nb -3", "a\nb 99999999"] {
+            assert!(
+                parse_uses(invalid).unwrap_err().contains("in line 2"),
+                "{invalid}"
+            );
         }
     }
 
     #[tokio::test]
     async fn a_script_that_fails_reports_nothing() {
         assert_eq!(run(&script("echo ws-1 2")).await.unwrap().len(), 1);
-        for (text, why) in [
+        for (text, reason) in [
             ("echo ws-1; exit 3", "exit status: 3"),
             ("yes", "bytes"),
             ("echo a b c", "in line 1"),
         ] {
-            let said = run(&script(text)).await.unwrap_err().to_string();
+            let message = run(&script(text)).await.unwrap_err().to_string();
             assert!(
-                said.contains(why) && said.contains("nothing was reported"),
-                "{said}"
+                message.contains(reason) && message.contains("nothing was reported"),
+                "{message}"
             );
         }
         let missing = [OsString::from("/no/such/script")];
-        let said = run(&missing).await.unwrap_err().to_string();
-        assert!(said.contains("could not be run"), "{said}");
+        let message = run(&missing).await.unwrap_err().to_string();
+        assert!(message.contains("could not be run"), "{message}");
     }
 }

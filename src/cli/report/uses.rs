@@ -19,7 +19,7 @@ pub(super) struct Use {
 impl Use {
     pub(super) fn new(name: &str, number: Units) -> Self {
         Self {
-            name: host(name),
+            name: normalize_host(name),
             number,
         }
     }
@@ -27,7 +27,7 @@ impl Use {
 
 /// A holder of the limit.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(super) struct Holder {
+pub(super) struct HolderHosts {
     pub(super) slots: Units,
     /// Names and addresses under which the holder's uses may appear, normalized by
     /// [`normalize_host`].
@@ -36,7 +36,7 @@ pub(super) struct Holder {
 
 /// Normalizes a name for comparison: lowercased, without its domain, and truncated to the host name
 /// limit. IP addresses are only canonicalized.
-pub(super) fn host(name: &str) -> String {
+pub(super) fn normalize_host(name: &str) -> String {
     if let Ok(address) = name.parse::<IpAddr>() {
         return address.to_string();
     }
@@ -52,14 +52,14 @@ pub(super) fn host(name: &str) -> String {
 ///
 /// Matching is greedy, starting with the names shared by the fewest holders, so that one pod's use
 /// does not displace that of another pod behind the same address.
-pub(super) fn of_holders(uses: &[Use], holders: &[Holder]) -> Units {
+pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
     let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, holder) in holders.iter().enumerate() {
         for name in &holder.names {
             by_name.entry(name).or_default().push(index);
         }
     }
-    let mut left: Vec<Units> = holders.iter().map(|holder| holder.slots).collect();
+    let mut remaining: Vec<Units> = holders.iter().map(|holder| holder.slots).collect();
     let mut matched: Vec<(&Vec<usize>, Units)> = uses
         .iter()
         .filter_map(|it| Some((by_name.get(it.name.as_str())?, it.number)))
@@ -68,7 +68,7 @@ pub(super) fn of_holders(uses: &[Use], holders: &[Holder]) -> Units {
     let mut found: Units = 0;
     for (holders, mut number) in matched {
         for index in holders {
-            let Some(slots) = left.get_mut(*index) else {
+            let Some(slots) = remaining.get_mut(*index) else {
                 continue;
             };
             let own = number.min(*slots);
@@ -87,19 +87,19 @@ pub(super) fn of_holders(uses: &[Use], holders: &[Holder]) -> Units {
 mod tests {
     use super::*;
 
-    fn holder(slots: Units, names: &[&str]) -> Holder {
-        Holder {
+    fn holder(slots: Units, names: &[&str]) -> HolderHosts {
+        HolderHosts {
             slots,
-            names: names.iter().map(|name| host(name)).collect(),
+            names: names.iter().map(|name| normalize_host(name)).collect(),
         }
     }
 
-    fn count(uses: &[(&str, Units)], holders: &[Holder]) -> Units {
+    fn count(uses: &[(&str, Units)], holders: &[HolderHosts]) -> Units {
         let uses: Vec<Use> = uses
             .iter()
             .map(|(name, number)| Use::new(name, *number))
             .collect();
-        of_holders(&uses, holders)
+        used_by_holders(&uses, holders)
     }
 
     #[test]
@@ -129,12 +129,12 @@ mod tests {
 
     #[test]
     fn a_thousand_holders_are_matched_at_once() {
-        let holders: Vec<Holder> = (0..1_000)
+        let holders: Vec<HolderHosts> = (0..1_000)
             .map(|number| holder(1, &[&format!("pod-{number}"), "10.0.0.1"]))
             .collect();
         let uses: Vec<Use> = (0..2_000)
             .map(|number| Use::new(&format!("pod-{number}"), 1))
             .collect();
-        assert_eq!(of_holders(&uses, &holders), 1_000);
+        assert_eq!(used_by_holders(&uses, &holders), 1_000);
     }
 }

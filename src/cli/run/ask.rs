@@ -21,13 +21,13 @@ pub(in crate::cli) struct RequestArgs {
     #[arg(long, value_name = "KEY[:shared],…")]
     lock: Vec<String>,
     #[command(flatten)]
-    terms: TermsArgs,
+    terms: AcquireOptions,
 }
 
 /// Options that control an acquisition.
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Request")]
-pub(in crate::cli) struct TermsArgs {
+pub(in crate::cli) struct AcquireOptions {
     /// Maximum time to wait, such as 90s or 1h30m. Use 0 to try once. If omitted, wait
     /// indefinitely.
     #[arg(long, value_name = "TIME")]
@@ -68,8 +68,8 @@ pub(in crate::cli) enum IfMissing {
 }
 
 impl From<IfMissing> for ClaimIfMissing {
-    fn from(said: IfMissing) -> Self {
-        match said {
+    fn from(value: IfMissing) -> Self {
+        match value {
             IfMissing::Deny => Self::Deny,
             IfMissing::Wait => Self::Wait,
             IfMissing::Ignore => Self::Ignore,
@@ -79,7 +79,7 @@ impl From<IfMissing> for ClaimIfMissing {
 
 /// A request built from validated arguments.
 #[derive(Clone, PartialEq, Debug)]
-pub(in crate::cli) struct Ask {
+pub(in crate::cli) struct ValidatedRequest {
     pub(in crate::cli) mentions: Vec<Mention>,
     pub(in crate::cli) timeout: Option<Duration>,
     pub(in crate::cli) lease: Option<Duration>,
@@ -94,7 +94,7 @@ pub(in crate::cli) struct Ask {
 
 impl RequestArgs {
     /// Creates a request for locks only.
-    pub(in crate::cli) fn locks(lock: String, terms: TermsArgs) -> Self {
+    pub(in crate::cli) fn locks(lock: String, terms: AcquireOptions) -> Self {
         Self {
             slots: Vec::new(),
             lock: vec![lock],
@@ -103,7 +103,10 @@ impl RequestArgs {
     }
 
     /// Validates the arguments. `default_holder` is used if `--holder` is not set.
-    pub(in crate::cli) fn ask(self, purpose: &str) -> Result<Ask, CliError> {
+    pub(in crate::cli) fn validate(
+        self,
+        default_holder: &str,
+    ) -> Result<ValidatedRequest, CliError> {
         let given = [
             (names::SLOTS, "--slots", &self.slots),
             (names::LOCKS, "--lock", &self.lock),
@@ -123,11 +126,14 @@ impl RequestArgs {
             })
         })?;
         let Some(spec) = spec else {
-            let why = "no slots and no locks requested: use --slots or --lock";
-            return Err(CliError::Usage(why.to_owned()));
+            let reason = "no slots and no locks requested: use --slots or --lock";
+            return Err(CliError::Usage(reason.to_owned()));
         };
         let terms = self.terms;
-        let lease = terms.lease.as_deref().map(|text| time("--lease", text));
+        let lease = terms
+            .lease
+            .as_deref()
+            .map(|text| parse_time_flag("--lease", text));
         let lease = lease.transpose()?;
         let shortest = Duration::from_secs(u64::from(MIN_LEASE_DURATION_SECONDS.unsigned_abs()));
         if lease.is_some_and(|lease| lease < shortest || lease.subsec_nanos() != 0) {
@@ -138,13 +144,13 @@ impl RequestArgs {
         }
         let only_latest = terms.only_latest.as_deref().map(|name| {
             let parsed = request::parse_only_latest(name);
-            parsed.map_err(|why| {
-                let instead = as_name(name);
-                let hint = match request::parse_only_latest(&instead) {
-                    Ok(instead) => format!("; try --only-latest {instead}"),
+            parsed.map_err(|reason| {
+                let slug = slugify(name);
+                let hint = match request::parse_only_latest(&slug) {
+                    Ok(slug) => format!("; try --only-latest {slug}"),
                     Err(_) => String::new(),
                 };
-                CliError::Usage(format!("--only-latest: {why}{hint}"))
+                CliError::Usage(format!("--only-latest: {reason}{hint}"))
             })
         });
         let is_long = |it: &&String| it.chars().count() > MAX_HOLDER_LENGTH;
@@ -152,8 +158,8 @@ impl RequestArgs {
         let warnings = truncated
             .map(|_| format!("--holder is truncated to {MAX_HOLDER_LENGTH} characters"))
             .collect();
-        let holder = terms.holder.unwrap_or_else(|| purpose.to_owned());
-        Ok(Ask {
+        let holder = terms.holder.unwrap_or_else(|| default_holder.to_owned());
+        Ok(ValidatedRequest {
             mentions: spec.mentions,
             timeout: timeout(terms.timeout.as_deref())?,
             lease,
@@ -168,7 +174,7 @@ impl RequestArgs {
 }
 
 /// Converts `text` to a slug, such as `refs-heads-fix-1` for a branch name.
-fn as_name(text: &str) -> String {
+fn slugify(text: &str) -> String {
     let lower = text.to_lowercase();
     let words = lower.split(|it: char| !it.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|it| !it.is_empty()).collect();
@@ -176,29 +182,31 @@ fn as_name(text: &str) -> String {
 }
 
 /// Parses the value of `--timeout`, which may be 0.
-pub(in crate::cli) fn timeout(said: Option<&str>) -> Result<Option<Duration>, CliError> {
-    match said {
+pub(in crate::cli) fn timeout(value: Option<&str>) -> Result<Option<Duration>, CliError> {
+    match value {
         Some(text) if text == "0" || parse_duration(text) == Err(BadDuration::Zero) => {
             Ok(Some(Duration::ZERO))
         }
-        said => said.map(|text| time("--timeout", text)).transpose(),
+        value => value
+            .map(|text| parse_time_flag("--timeout", text))
+            .transpose(),
     }
 }
 
-fn time(flag: &str, text: &str) -> Result<Duration, CliError> {
-    parse_duration(text).map_err(|why| CliError::Usage(format!("{flag} {text}: {why}")))
+fn parse_time_flag(flag: &str, text: &str) -> Result<Duration, CliError> {
+    parse_duration(text).map_err(|reason| CliError::Usage(format!("{flag} {text}: {reason}")))
 }
 
 /// Returns the default holder description, `host: program`. Arguments are omitted because they may
 /// contain secrets, and anyone who can read claims can read the description.
-pub(in crate::cli) fn purpose(program: &str) -> String {
+pub(in crate::cli) fn default_holder(program: &str) -> String {
     let host = nix::unistd::gethostname().ok();
     let host = host.and_then(|it| it.into_string().ok());
     let host = host.unwrap_or_else(|| "unknown-host".to_owned());
     format!("{host}: {program}")
 }
 
-impl std::fmt::Display for Ask {
+impl std::fmt::Display for ValidatedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let texts = self.mentions.iter().map(|it| {
             let key = key(it);
@@ -225,66 +233,74 @@ pub(in crate::cli) fn key(mention: &Mention) -> String {
 mod tests {
     use super::*;
 
-    fn asked(slots: &[&str], lock: &[&str]) -> RequestArgs {
+    fn request_args(slots: &[&str], lock: &[&str]) -> RequestArgs {
         let owned = |texts: &[&str]| texts.iter().map(|it| (*it).to_owned()).collect();
         RequestArgs {
             slots: owned(slots),
             lock: owned(lock),
-            terms: TermsArgs::default(),
+            terms: AcquireOptions::default(),
         }
     }
 
     #[test]
     fn arguments_are_written_as_in_annotations() {
-        let ask = asked(
+        let request = request_args(
             &["gpu=2,db", "licences/matlab"],
             &["deploy", "schema:shared"],
         );
-        let ask = ask.ask("host: make").unwrap();
+        let request = request.validate("host: make").unwrap();
         assert_eq!(
-            ask.to_string(),
+            request.to_string(),
             "gpu=2, db, licences/matlab, lock/deploy, lock/schema:shared"
         );
-        assert_eq!(ask.holder, "host: make");
-        assert_eq!(ask.if_missing, ClaimIfMissing::Deny);
+        assert_eq!(request.holder, "host: make");
+        assert_eq!(request.if_missing, ClaimIfMissing::Deny);
     }
 
     /// `--slots "$SLOTS"` with an unset variable must not run the command without slots.
     #[test]
     fn a_request_for_nothing_is_refused() {
-        for (slots, lock, why) in [
+        for (slots, lock, reason) in [
             (&[][..], &[][..], "no slots and no locks requested"),
             (&[""], &[], "--slots: is empty"),
             (&["gpu"], &[""], "--lock: is empty"),
             (&["gpu", ""], &[], "entry 2 is empty"),
         ] {
-            let error = asked(slots, lock).ask("x").unwrap_err().to_string();
-            assert!(error.contains(why), "{slots:?} {lock:?}: {error}");
+            let error = request_args(slots, lock)
+                .validate("x")
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(reason), "{slots:?} {lock:?}: {error}");
         }
     }
 
     #[test]
     fn an_error_names_the_flag_with_the_wrong_value() {
-        let refused = |slots: &str| asked(&[slots], &[]).ask("x").unwrap_err().to_string();
-        let error = refused("GPU");
+        let error_for = |slots: &str| {
+            request_args(&[slots], &[])
+                .validate("x")
+                .unwrap_err()
+                .to_string()
+        };
+        let error = error_for("GPU");
         assert!(
             error.contains("--slots") && error.contains("\"GPU\""),
             "{error}"
         );
-        let error = refused("gpu=0");
+        let error = error_for("gpu=0");
         assert!(error.contains("--slots"), "{error}");
-        let mut ask = asked(&["gpu"], &[]);
-        ask.terms.only_latest = Some("refs/heads/Fix_1".to_owned());
-        let error = ask.ask("x").unwrap_err().to_string();
+        let mut arguments = request_args(&["gpu"], &[]);
+        arguments.terms.only_latest = Some("refs/heads/Fix_1".to_owned());
+        let error = arguments.validate("x").unwrap_err().to_string();
         assert!(
             error.ends_with("try --only-latest refs-heads-fix-1"),
             "{error}"
         );
         let with = |timeout: &str, lease: &str| {
-            let mut ask = asked(&["gpu"], &[]);
-            ask.terms.timeout = Some(timeout.to_owned());
-            ask.terms.lease = Some(lease.to_owned());
-            ask.ask("x")
+            let mut arguments = request_args(&["gpu"], &[]);
+            arguments.terms.timeout = Some(timeout.to_owned());
+            arguments.terms.lease = Some(lease.to_owned());
+            arguments.validate("x")
         };
         assert_eq!(with("0", "15s").unwrap().timeout, Some(Duration::ZERO));
         assert_eq!(
@@ -295,14 +311,14 @@ mod tests {
             let expected = Some(Duration::from_millis(millis));
             assert_eq!(with(timeout, "15s").unwrap().timeout, expected);
         }
-        for (timeout, lease, why) in [
+        for (timeout, lease, reason) in [
             ("0.5s", "15s", "--timeout 0.5s"),
             ("soon", "15s", "--timeout soon"),
             ("1s", "14s", "at least 15 s"),
             ("1s", "15s500ms", "whole seconds"),
         ] {
             let error = with(timeout, lease).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
+            assert!(error.contains(reason), "{error}");
         }
     }
 }

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use kube::Config;
 use tokio::sync::{Mutex, OnceCell};
 
-use super::ask::{Ask, key};
-use super::held::{DRAIN, Held};
+use super::ask::{ValidatedRequest, key};
+use super::held::{Held, RELEASE_TIMEOUT};
 use super::refused;
-use super::wait::SILENT;
+use super::wait::INITIAL_DELAY;
 use super::warnings::{self, Warn};
 use crate::api::request::{Amount, Mention, MentionKind};
-use crate::cli::error::{CliError, ended};
+use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::look::{Scope, Server, limits, target};
 use crate::cli::output;
@@ -27,15 +27,15 @@ use crate::ledger::{LimitKey, LimitKind};
 
 /// Timeout for closing the client if nothing was granted. Slots granted later are freed when the
 /// lease expires.
-const DRAIN_OF_NOTHING: Duration = Duration::from_secs(1);
+const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
 /// `--timeout 0` succeeds.
-const CONNECT_MIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// How often a waiting command checks that a controller is running. Infrequent, because many
 /// commands may be waiting concurrently.
-const IDLE_EVERY: Duration = Duration::from_secs(30);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Acquires slots for a subcommand.
 ///
@@ -51,7 +51,7 @@ pub(in crate::cli) struct Backend {
     /// Whether slots are held, in which case closing waits longer for their release.
     granted: Arc<AtomicBool>,
     /// The time of the last controller health check, and its warning if no controller is running.
-    idle: Mutex<Option<(Instant, Option<String>)>>,
+    controller_warning: Mutex<Option<(Instant, Option<String>)>>,
 }
 
 /// The level of detail in an explanation of why a request is waiting.
@@ -88,7 +88,7 @@ impl Backend {
             warn,
             connected: OnceCell::new(),
             granted: Arc::default(),
-            idle: Mutex::default(),
+            controller_warning: Mutex::default(),
         })
     }
 
@@ -114,15 +114,15 @@ impl Backend {
     }
 
     /// Acquires slots and locks, waiting until they are granted.
-    pub(in crate::cli) async fn acquire(&self, ask: &Ask) -> Result<Held, CliError> {
-        let (it, ask) = self.ready(ask).await?;
-        let request = request(&it.client, &ask);
-        let done = if ask.timeout == Some(Duration::ZERO) {
-            request.try_acquire().await
+    pub(in crate::cli) async fn acquire(&self, ask: &ValidatedRequest) -> Result<Held, CliError> {
+        let (it, ask) = self.prepare(ask).await?;
+        let sdk_request = sdk_request(&it.client, &ask);
+        let result = if ask.timeout == Some(Duration::ZERO) {
+            sdk_request.try_acquire().await
         } else {
-            request.acquire().await.map_err(TryAcquireError::from)
+            sdk_request.acquire().await.map_err(TryAcquireError::from)
         };
-        match done {
+        match result {
             Ok(slots) => {
                 self.granted.store(true, Ordering::Relaxed);
                 if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
@@ -140,15 +140,15 @@ impl Backend {
                     granted: Arc::clone(&self.granted),
                 })
             }
-            Err(error) => Err(refused::refused(&it.server, &ask, error).await),
+            Err(error) => Err(refused::to_cli_error(&it.server, &ask, error).await),
         }
     }
 
     /// Consumes slots from a rate limit.
-    pub(in crate::cli) async fn take(&self, ask: &Ask) -> Result<(), CliError> {
-        let (it, ask) = self.ready(ask).await?;
-        let keys: Vec<String> = ask.mentions.iter().map(key).collect();
-        let slots = ask.mentions.iter().find_map(|it| match it.amount {
+    pub(in crate::cli) async fn take(&self, request: &ValidatedRequest) -> Result<(), CliError> {
+        let (it, request) = self.prepare(request).await?;
+        let keys: Vec<String> = request.mentions.iter().map(key).collect();
+        let slots = request.mentions.iter().find_map(|it| match it.amount {
             Amount::Slots(slots) | Amount::Rate(slots) => Some(slots),
             Amount::Shared | Amount::Exclusive => None,
         });
@@ -156,120 +156,132 @@ impl Backend {
             .client
             .rate_limit(keys)
             .occupy(slots.unwrap_or(1))
-            .holder(ask.holder.clone())
-            .if_missing(ask.if_missing);
-        if let Some(priority) = ask.priority {
+            .holder(request.holder.clone())
+            .if_missing(request.if_missing);
+        if let Some(priority) = request.priority {
             rate = rate.priority(priority);
         }
-        let done = match ask.timeout {
+        let result = match request.timeout {
             Some(Duration::ZERO) => rate.try_acquire().await,
             Some(timeout) => rate.timeout(timeout).acquire().await.map_err(Into::into),
             None => rate.acquire().await.map_err(Into::into),
         };
-        match done {
+        match result {
             Ok(()) => {
                 self.granted.store(true, Ordering::Relaxed);
                 Ok(())
             }
-            Err(error) => Err(refused::refused(&it.server, &ask, error).await),
+            Err(error) => Err(refused::to_cli_error(&it.server, &request, error).await),
         }
     }
 
     /// Connects, and returns the request with its worker resolved and the elapsed time deducted
     /// from its timeout.
-    async fn ready(&self, ask: &Ask) -> Result<(&Connected, Ask), CliError> {
-        let begun = Instant::now();
+    async fn prepare(
+        &self,
+        request: &ValidatedRequest,
+    ) -> Result<(&Connected, ValidatedRequest), CliError> {
+        let started = Instant::now();
         let preparing = async {
             let connected = self.connected().await?;
-            let resolved = self.of_worker(ask.clone()).await?;
+            let resolved = self.resolve_worker(request.clone()).await?;
             for warning in &resolved.warnings {
                 (self.warn)(warning);
             }
             Ok::<_, CliError>((connected, resolved))
         };
-        let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) else {
+        let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
             return preparing.await;
         };
-        let allowed = timeout.max(CONNECT_MIN);
+        let allowed = timeout.max(CONNECT_TIMEOUT_MIN);
         let prepared = tokio::time::timeout(allowed, preparing).await;
-        let (connected, mut ask) = prepared.map_err(|_| {
+        let (connected, mut request) = prepared.map_err(|_| {
             let seconds = allowed.as_secs_f64();
             let message =
-                format!("{ask}: timed out connecting to the API server after {seconds} s");
-            ended(exit::FAILED, message)
+                format!("{request}: timed out connecting to the API server after {seconds} s");
+            with_exit_code(exit::FAILED, message)
         })??;
         // A zero timeout would mean a single attempt.
-        let left = timeout.saturating_sub(begun.elapsed());
-        ask.timeout = Some(left.max(Duration::from_millis(1)));
-        Ok((connected, ask))
+        let remaining = timeout.saturating_sub(started.elapsed());
+        request.timeout = Some(remaining.max(Duration::from_millis(1)));
+        Ok((connected, request))
     }
 
     /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as
     /// they are for pods with a worker label.
-    async fn of_worker(&self, mut ask: Ask) -> Result<Ask, CliError> {
-        let Some(worker) = ask.worker.take() else {
-            return Ok(ask);
+    async fn resolve_worker(
+        &self,
+        mut request: ValidatedRequest,
+    ) -> Result<ValidatedRequest, CliError> {
+        let Some(worker) = request.worker.take() else {
+            return Ok(request);
         };
         let server = &self.connected().await?.server;
         let mut is_used = false;
-        for mention in ask.mentions.iter_mut() {
+        for mention in request.mentions.iter_mut() {
             if mention.kind() == MentionKind::Lock {
                 continue;
             }
-            let found = limits::find(server, &named(mention, self.namespace())).await;
+            let found = limits::find(server, &limit_key(mention, self.namespace())).await;
             // If the limit cannot be read, assume it is a family, since the request names a worker.
             if found.map_or(true, |it| it.as_ref().is_some_and(limits::is_family)) {
-                let bad = |why| CliError::Usage(format!("--worker {worker}: {why}"));
-                mention.key = mention.key.child(&worker).map_err(bad)?;
+                let invalid = |reason| CliError::Usage(format!("--worker {worker}: {reason}"));
+                mention.key = mention.key.child(&worker).map_err(invalid)?;
                 is_used = true;
             }
         }
         if !is_used {
-            ask.warnings.push(format!(
+            request.warnings.push(format!(
                 "--worker {worker} has no effect, because no requested limit has perWorker"
             ));
         }
-        Ok(ask)
+        Ok(request)
     }
 
     /// Explains in one line why a request is still waiting. Empty if the reason is not known yet.
-    pub(in crate::cli) async fn obstacles(
+    pub(in crate::cli) async fn explain_wait(
         &self,
-        ask: &Ask,
+        request: &ValidatedRequest,
         waited: Duration,
         detail: Detail,
     ) -> String {
         // Stay silent for now: a credential plugin may be prompting on the terminal.
         let connected = self.connected.get();
         let Some(Connected { client, server, .. }) =
-            connected.filter(|it| it.since.elapsed() >= SILENT)
+            connected.filter(|it| it.since.elapsed() >= INITIAL_DELAY)
         else {
             return String::new();
         };
-        let Ok(ask) = self.of_worker(ask.clone()).await else {
+        let Ok(request) = self.resolve_worker(request.clone()).await else {
             return String::new();
         };
         let prefix = match detail {
-            Detail::Full => format!("waiting for {ask}"),
+            Detail::Full => format!("waiting for {request}"),
             Detail::Brief => "waiting".to_owned(),
         };
-        let mut idle = self.idle.lock().await;
-        if idle.as_ref().is_none_or(|it| it.0.elapsed() >= IDLE_EVERY) {
-            *idle = Some((Instant::now(), refused::idle(server, &ask).await));
+        let mut controller_warning = self.controller_warning.lock().await;
+        if controller_warning
+            .as_ref()
+            .is_none_or(|it| it.0.elapsed() >= HEALTH_CHECK_INTERVAL)
+        {
+            *controller_warning = Some((
+                Instant::now(),
+                refused::controller_warning(server, &request).await,
+            ));
         }
-        if let Some((_, Some(why))) = &*idle {
-            return format!("{prefix}: {why}");
+        if let Some((_, Some(reason))) = &*controller_warning {
+            return format!("{prefix}: {reason}");
         }
-        let wanted = ask.mentions.iter().map(|it| Wanted {
+        let wanted = request.mentions.iter().map(|it| Wanted {
             lock: it.kind() == MentionKind::Lock,
             key: key(it),
         });
-        let obstacles = match detail {
+        let explain_wait = match detail {
             Detail::Full => client.obstacles(wanted.collect(), waited).await,
             Detail::Brief => client.brief_obstacles(wanted.collect(), waited).await,
         };
         // Holder descriptions come from other users and must be escaped.
-        printable(&format!("{prefix}: {obstacles}"))
+        printable(&format!("{prefix}: {explain_wait}"))
     }
 
     /// Closes the client, waiting for in-flight releases.
@@ -277,13 +289,13 @@ impl Backend {
         let Some(Connected { client, .. }) = self.connected.into_inner() else {
             return;
         };
-        let within = match self.granted.load(Ordering::Relaxed) {
-            true => DRAIN,
-            false => DRAIN_OF_NOTHING,
+        let timeout = match self.granted.load(Ordering::Relaxed) {
+            true => RELEASE_TIMEOUT,
+            false => EMPTY_CLOSE_TIMEOUT,
         };
-        let report = client.close(within).await;
+        let report = client.close(timeout).await;
         if !report.is_clean() {
-            output::tell(format_args!(
+            output::print_stderr(format_args!(
                 "timed out releasing {}; the slots are freed when the lease expires",
                 [report.held, report.unreleased].concat().join(", ")
             ));
@@ -292,37 +304,37 @@ impl Backend {
 }
 
 /// Builds the equivalent SDK request.
-fn request(client: &Client, ask: &Ask) -> Request {
-    let mut request = client.request();
+fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
+    let mut sdk_request = client.request();
     for mention in &ask.mentions {
         let key = key(mention);
-        request = match mention.amount {
+        sdk_request = match mention.amount {
             // Arguments never contain rates; `sluice rate-limit` uses `take` instead.
-            Amount::Slots(slots) | Amount::Rate(slots) => request.slots(key, slots),
-            Amount::Exclusive => request.lock(key),
-            Amount::Shared => request.lock_shared(key),
+            Amount::Slots(slots) | Amount::Rate(slots) => sdk_request.slots(key, slots),
+            Amount::Exclusive => sdk_request.lock(key),
+            Amount::Shared => sdk_request.lock_shared(key),
         };
     }
-    request = request
+    sdk_request = sdk_request
         .holder(ask.holder.clone())
         .if_missing(ask.if_missing);
     if let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) {
-        request = request.timeout(timeout);
+        sdk_request = sdk_request.timeout(timeout);
     }
     if let Some(lease) = ask.lease {
-        request = request.lease(lease);
+        sdk_request = sdk_request.lease(lease);
     }
     if let Some(priority) = ask.priority {
-        request = request.priority(priority);
+        sdk_request = sdk_request.priority(priority);
     }
     if let Some(name) = &ask.only_latest {
-        request = request.only_latest(name);
+        sdk_request = sdk_request.only_latest(name);
     }
-    request
+    sdk_request
 }
 
 /// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
-pub(super) fn named(mention: &Mention, namespace: &str) -> LimitKey {
+pub(super) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
     let kind = match mention.kind() {
         MentionKind::Limit => LimitKind::Limit,
         MentionKind::Lock => LimitKind::Lock,

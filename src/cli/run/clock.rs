@@ -35,7 +35,7 @@ impl Moment {
     }
 
     /// Returns the time from `now` until this moment, or zero if it has passed.
-    pub(in crate::cli) fn left(self, now: Self) -> Duration {
+    pub(in crate::cli) fn saturating_since(self, now: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(now.0))
     }
 }

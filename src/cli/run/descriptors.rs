@@ -20,7 +20,7 @@ static INHERITED: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 /// Records the currently open descriptors, except those in `own`. Must be called before the process
 /// opens any file or spawns a thread.
-pub(in crate::cli) fn note(own: &[RawFd]) {
+pub(in crate::cli) fn record_inherited(own: &[RawFd]) {
     let listed = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
     let mut open: Vec<RawFd> = listed
         .filter_map(|it| it.file_name().to_str()?.parse().ok())
@@ -32,7 +32,7 @@ pub(in crate::cli) fn note(own: &[RawFd]) {
 }
 
 /// Closes the descriptors found by [`record_inherited`].
-pub(in crate::cli) fn let_go() {
+pub(in crate::cli) fn close_inherited() {
     let inherited = std::mem::take(&mut *INHERITED.lock().unwrap_or_else(PoisonError::into_inner));
     for it in inherited {
         let _ = close(it);

@@ -31,59 +31,59 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, close, dup2_stderr, dup2_stdin, dup2_stdout, getpgid, setsid};
 
 use super::clock;
-use super::deadlines::{Due, Watch};
-use super::heard::{By, Hearing};
+use super::deadlines::{DeadlineAction, DeadlineTracker};
+use super::heard::{Recipient, SignalLog};
 use super::processes::{self, Descendants, Process};
-use super::reach::Reach;
+use super::reach::SignalAccess;
 use super::survivors::Survivors;
 use super::witness::Witness;
-use super::words::{self, ChildOrder, Step, Word, messages};
+use super::words::{self, ChildEvent, ControlMessage, SpawnRequest, messages};
 use super::{descriptors, platform, signals};
 use crate::cli::exit;
 use crate::cli::output;
 use crate::client::LockedName;
 
 /// Capacity of the event channel.
-const NEWS_MAX: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 /// Maximum number of SIGKILL attempts, and the interval between them.
 const KILLS_MAX: u32 = 300;
-const KILL_EVERY: Duration = Duration::from_millis(100);
+const KILL_INTERVAL: Duration = Duration::from_millis(100);
 /// Poll interval while waiting for a command that cannot be killed.
-const WAIT_EVERY: Duration = Duration::from_secs(1);
+const UNKILLABLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file descriptors of the guardian's pipes.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Pipes {
     /// Descriptor to read control messages from.
-    words: i32,
+    control_fd: i32,
     /// Descriptor to write child events to.
-    steps: i32,
+    events_fd: i32,
 }
 
 /// An input to the guardian's event loop.
-enum Heard {
-    Word(Word),
+enum GuardianEvent {
+    Control(ControlMessage),
     /// `sluice` has exited.
-    Alone,
+    ParentExited,
     Child(WaitStatus),
     /// A child exited with unknown status: it was killed by an unnamed signal, or its exit went
     /// unobserved.
-    Unnamed,
+    UnknownExit,
 }
 
 /// Runs the guardian and returns its exit code.
 pub(in crate::cli) fn run(pipes: &Pipes) -> u8 {
     let sluice = Pid::parent();
-    descriptors::note(&[pipes.words, pipes.steps]);
-    signals::free();
-    match begin(pipes, sluice) {
-        Ok(Some((mut guard, news))) => {
-            guard.watch(&news);
+    descriptors::record_inherited(&[pipes.control_fd, pipes.events_fd]);
+    signals::unblock_all();
+    match set_up(pipes, sluice) {
+        Ok(Some((mut event_loop, receiver))) => {
+            event_loop.watch(&receiver);
             0
         }
         Ok(None) => exit::FAILED,
         Err(error) => {
-            output::tell(format_args!(
+            output::print_stderr(format_args!(
                 "the guardian process failed to start: {error}"
             ));
             exit::FAILED
@@ -92,24 +92,27 @@ pub(in crate::cli) fn run(pipes: &Pipes) -> u8 {
 }
 
 /// Spawns the command. Returns `None` if it cannot be spawned or no request arrives.
-fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard>)>> {
-    let mut steps = open(pipes.steps, File::options().write(true))?;
-    let mut input = BufReader::new(open(pipes.words, File::options().read(true))?);
-    let heard = signals::hear()?;
-    let Some(order) = words::next::<ChildOrder>(&mut input) else {
+fn set_up(
+    pipes: &Pipes,
+    sluice: Pid,
+) -> io::Result<Option<(GuardianLoop, Receiver<GuardianEvent>)>> {
+    let mut output = open(pipes.events_fd, File::options().write(true))?;
+    let mut input = BufReader::new(open(pipes.control_fd, File::options().read(true))?);
+    let handlers = signals::install_handlers()?;
+    let Some(request) = words::next::<SpawnRequest>(&mut input) else {
         return Ok(None);
     };
     processes::adopt_orphans();
     // Prevent other processes in this pod from taking over the claim until the command exits.
-    let name = LockedName::by(&order.claim);
+    let name = LockedName::by(&request.claim);
     let witness = Witness::start()?;
-    let command = match start(&order.command) {
+    let command = match spawn_command(&request.command) {
         Ok(command) => command,
         Err(error) => {
-            let program = order.command.first().cloned().unwrap_or_default();
-            output::tell(format_args!("{}: {error}", program.display()));
-            witness.end();
-            steps.write_all(&words::line(&Step::not_started(&error)))?;
+            let program = request.command.first().cloned().unwrap_or_default();
+            output::print_stderr(format_args!("{}: {error}", program.display()));
+            witness.kill();
+            output.write_all(&words::encode(&ChildEvent::spawn_failed(&error)))?;
             return Ok(None);
         }
     };
@@ -117,34 +120,34 @@ fn begin(pipes: &Pipes, sluice: Pid) -> io::Result<Option<(Guard, Receiver<Heard
     // Fails only for a process group leader, which means the guardian was started manually.
     let _ = setsid();
     // Leave the command as the only owner, so that its `close` takes effect.
-    descriptors::let_go();
-    let (tell, news) = sync_channel(NEWS_MAX);
-    let told = tell.clone();
-    std::thread::spawn(move || listen(input, &told));
-    std::thread::spawn(move || follow(command, &tell));
-    let guard = Guard {
+    descriptors::close_inherited();
+    let (sender, receiver) = sync_channel(CHANNEL_CAPACITY);
+    let control_sender = sender.clone();
+    std::thread::spawn(move || read_control(input, &control_sender));
+    std::thread::spawn(move || reap_children(command, &sender));
+    let event_loop = GuardianLoop {
         sluice,
         command,
-        ended: None,
-        has_told: false,
-        descendants: Descendants::new(Pid::this(), &order.claim),
-        watch: Watch::new(order.deadlines),
+        exit_status: None,
+        exit_reported: false,
+        descendants: Descendants::new(Pid::this(), &request.claim),
+        watch: DeadlineTracker::new(request.deadlines),
         has_lost: false,
-        reach: Reach::new(clock::now()),
+        signal_access: SignalAccess::new(clock::now()),
         survivors,
-        hearing: Hearing::default(),
-        heard,
+        signal_log: SignalLog::default(),
+        handlers,
         witness: Some(witness),
-        steps,
+        output,
         kills: 0,
         _name: name,
     };
     // Detach from the standard streams, so that readers see EOF when the command closes them.
-    if let Ok(nothing) = File::options().read(true).write(true).open("/dev/null") {
-        let _ = dup2_stdin(&nothing).and_then(|()| dup2_stdout(&nothing));
-        let _ = dup2_stderr(&nothing);
+    if let Ok(dev_null) = File::options().read(true).write(true).open("/dev/null") {
+        let _ = dup2_stdin(&dev_null).and_then(|()| dup2_stdout(&dev_null));
+        let _ = dup2_stderr(&dev_null);
     }
-    Ok(Some((guard, news)))
+    Ok(Some((event_loop, receiver)))
 }
 
 /// Reopens an inherited pipe with close-on-exec, so that the command does not inherit it.
@@ -158,7 +161,7 @@ fn open(number: i32, options: &mut std::fs::OpenOptions) -> io::Result<File> {
     Ok(pipe)
 }
 
-fn start(command: &[OsString]) -> io::Result<Pid> {
+fn spawn_command(command: &[OsString]) -> io::Result<Pid> {
     let (program, arguments) = command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let started = Command::new(program).args(arguments).spawn();
     let started = match started {
@@ -173,115 +176,124 @@ fn start(command: &[OsString]) -> io::Result<Pid> {
     Ok(Pid::from_raw(pid))
 }
 
-fn listen(words: BufReader<File>, tell: &SyncSender<Heard>) {
-    let _ = messages(words).try_for_each(|it| tell.send(Heard::Word(it)));
-    let _ = tell.send(Heard::Alone);
+fn read_control(input: BufReader<File>, sender: &SyncSender<GuardianEvent>) {
+    let _ = messages(input).try_for_each(|it| sender.send(GuardianEvent::Control(it)));
+    let _ = sender.send(GuardianEvent::ParentExited);
 }
 
 /// Reports state changes of the command, and reaps every child of this process.
-fn follow(command: Pid, tell: &SyncSender<Heard>) {
+fn reap_children(command: Pid, sender: &SyncSender<GuardianEvent>) {
     let flags = WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
     loop {
-        let news = match waitpid(None, Some(flags)) {
+        let event = match waitpid(None, Some(flags)) {
             // Reporting the exit of `ps` would trigger another scan, which spawns `ps` again.
             Ok(status) if !platform::is_linux() && status.pid() != Some(command) => continue,
-            Ok(status) => Heard::Child(status),
+            Ok(status) => GuardianEvent::Child(status),
             Err(Errno::ECHILD) => {
                 // If the command's exit was not observed, its status is unknown.
-                let _ = tell.send(Heard::Unnamed);
+                let _ = sender.send(GuardianEvent::UnknownExit);
                 return;
             }
-            Err(Errno::EINVAL) => Heard::Unnamed,
+            Err(Errno::EINVAL) => GuardianEvent::UnknownExit,
             Err(_) => continue,
         };
-        if tell.send(news).is_err() {
+        if sender.send(event).is_err() {
             return;
         }
     }
 }
 
 /// The state of the guardian's event loop.
-struct Guard {
+struct GuardianLoop {
     sluice: Pid,
     command: Pid,
     /// The command's exit status, once it has exited.
-    ended: Option<Step>,
-    has_told: bool,
+    exit_status: Option<ChildEvent>,
+    exit_reported: bool,
     descendants: Descendants,
-    watch: Watch,
+    watch: DeadlineTracker,
     /// Whether `sluice` reported a loss, requested termination or exited.
     has_lost: bool,
-    reach: Reach,
+    signal_access: SignalAccess,
     survivors: Survivors,
-    hearing: Hearing,
-    heard: signal_hook::iterator::Signals,
+    signal_log: SignalLog,
+    handlers: signal_hook::iterator::Signals,
     witness: Option<Witness>,
-    steps: File,
+    output: File,
     kills: u32,
     _name: LockedName,
 }
 
-impl Guard {
-    fn watch(&mut self, news: &Receiver<Heard>) {
-        while !self.is_over() {
+impl GuardianLoop {
+    fn watch(&mut self, receiver: &Receiver<GuardianEvent>) {
+        while !self.is_finished() {
             let now = clock::now();
-            let mut rest = self.watch.rest(now);
-            rest = self.hearing.rest(now).map_or(rest, |it| it.min(rest));
-            match news.recv_timeout(rest.max(Duration::from_millis(1))) {
-                Ok(Heard::Word(Word::Until(deadlines))) => self.watch.renewed(deadlines),
-                Ok(Heard::Word(Word::Lost) | Heard::Alone) => self.stop(),
-                Ok(Heard::Word(Word::Signal(it))) => match it.try_into() {
+            let mut timeout = self.watch.next_timeout(now);
+            timeout = self
+                .signal_log
+                .next_timeout(now)
+                .map_or(timeout, |it| it.min(timeout));
+            match receiver.recv_timeout(timeout.max(Duration::from_millis(1))) {
+                Ok(GuardianEvent::Control(ControlMessage::Until(deadlines))) => {
+                    self.watch.on_renewal(deadlines)
+                }
+                Ok(GuardianEvent::Control(ControlMessage::Lost) | GuardianEvent::ParentExited) => {
+                    self.stop()
+                }
+                Ok(GuardianEvent::Control(ControlMessage::Signal(it))) => match it.try_into() {
                     Ok(it) if self.survivors.is_reported() && signals::is_terminating(it) => {
                         self.stop()
                     }
-                    Ok(signal) => self.hearing.hear(By::Sluice, signal, clock::now()),
+                    Ok(signal) => self
+                        .signal_log
+                        .record(Recipient::Sluice, signal, clock::now()),
                     Err(_) => {}
                 },
-                Ok(Heard::Child(status)) => self.child(status),
-                Ok(Heard::Unnamed) => {
-                    if self.ended.is_none() && Process::of(self.command).is_none() {
-                        self.ended = Some(Step::Exited(i32::from(exit::FAILED)));
+                Ok(GuardianEvent::Child(status)) => self.on_child_status(status),
+                Ok(GuardianEvent::UnknownExit) => {
+                    if self.exit_status.is_none() && Process::of(self.command).is_none() {
+                        self.exit_status = Some(ChildEvent::Exited(i32::from(exit::FAILED)));
                     }
                 }
                 // `sluice` acknowledged the exit and will release the slots.
-                Ok(Heard::Word(Word::Done)) => break,
+                Ok(GuardianEvent::Control(ControlMessage::Done)) => break,
                 Err(_) => {}
             }
-            self.pass_on();
+            self.forward_signals();
             self.descendants.refresh();
-            if self.reach.is_due(clock::now()) {
-                let refused = processes::beyond_reach(&self.left());
-                self.refused(refused);
+            if self.signal_access.is_due(clock::now()) {
+                let unsignallable = processes::unsignallable(&self.remaining());
+                self.unsignallable(unsignallable);
             }
-            self.end_if_due();
-            if !self.watch.has_asked() && !self.has_survivors() {
-                self.tell_end();
+            self.enforce_deadlines();
+            if !self.watch.is_terminating() && !self.has_survivors() {
+                self.report_exit();
             }
         }
         if let Some(witness) = self.witness.take() {
-            witness.end();
+            witness.kill();
         }
-        self.tell_end();
+        self.report_exit();
     }
 
     /// Begins terminating the command and its descendants.
     fn stop(&mut self) {
         self.has_lost = true;
-        self.watch.lost(clock::now());
+        self.watch.on_loss(clock::now());
     }
 
     /// Returns `true` if the command was killed by a signal and one of its processes is still
     /// running.
     fn has_survivors(&mut self) -> bool {
-        if self.has_told || !matches!(self.ended, Some(Step::Killed(_))) {
+        if self.exit_reported || !matches!(self.exit_status, Some(ChildEvent::Killed(_))) {
             return false;
         }
-        let left = self.left();
-        let Some(survivor) = self.survivors.find(&left) else {
+        let remaining = self.remaining();
+        let Some(survivor) = self.survivors.find(&remaining) else {
             return false;
         };
         if self.survivors.should_report() {
-            self.say(Step::Survivor(survivor.as_raw()));
+            self.send(ChildEvent::Survivor(survivor.as_raw()));
         }
         true
     }
@@ -289,82 +301,88 @@ impl Guard {
     /// Reports the command's exit status, at most once. If `sluice` is killed before acknowledging
     /// it, the slots are not released cleanly, and the processes left behind by the command are
     /// terminated too.
-    fn tell_end(&mut self) {
-        if let Some(end) = self.ended.filter(|_| !self.has_told) {
-            self.has_told = true;
-            self.say(end);
+    fn report_exit(&mut self) {
+        if let Some(end) = self.exit_status.filter(|_| !self.exit_reported) {
+            self.exit_reported = true;
+            self.send(end);
         }
     }
 
-    fn say(&mut self, step: Step) {
+    fn send(&mut self, event: ChildEvent) {
         // Fails only if `sluice` has exited.
-        let _ = self.steps.write_all(&words::line(&step));
+        let _ = self.output.write_all(&words::encode(&event));
     }
 
     /// Returns `true` if the guardian can exit: termination has begun, and the command and all
     /// descendants that can be killed have exited.
-    fn is_over(&mut self) -> bool {
-        if self.ended.is_none() || !self.watch.has_asked() {
+    fn is_finished(&mut self) -> bool {
+        if self.exit_status.is_none() || !self.watch.is_terminating() {
             return false;
         }
-        self.kills > KILLS_MAX || self.left().iter().all(|it| self.reach.refused.contains(it))
+        self.kills > KILLS_MAX
+            || self
+                .remaining()
+                .iter()
+                .all(|it| self.signal_access.unsignallable.contains(it))
     }
 
     /// Records the processes that cannot be signalled, and reports the first one.
-    fn refused(&mut self, refused: Vec<Pid>) {
-        if let Some(process) = self.reach.note(refused) {
-            self.say(Step::BeyondReach(process.as_raw()));
+    fn unsignallable(&mut self, unsignallable: Vec<Pid>) {
+        if let Some(process) = self.signal_access.record(unsignallable) {
+            self.send(ChildEvent::BeyondReach(process.as_raw()));
         }
     }
 
     /// Returns the command and those of its descendants that are still running.
-    fn left(&mut self) -> Vec<Pid> {
+    fn remaining(&mut self) -> Vec<Pid> {
         let witness = self.witness.as_ref().map(|it| it.id());
-        let mut left = self.descendants.running();
-        left.retain(|it| u32::try_from(it.as_raw()).ok() != witness);
-        if self.ended.is_none() && !left.contains(&self.command) {
-            left.push(self.command);
+        let mut remaining = self.descendants.running();
+        remaining.retain(|it| u32::try_from(it.as_raw()).ok() != witness);
+        if self.exit_status.is_none() && !remaining.contains(&self.command) {
+            remaining.push(self.command);
         }
-        left
+        remaining
     }
 
-    fn child(&mut self, status: WaitStatus) {
+    fn on_child_status(&mut self, status: WaitStatus) {
         if status.pid() != Some(self.command) {
             return;
         }
         match status {
-            WaitStatus::Exited(_, code) => self.ended = Some(Step::Exited(code)),
-            WaitStatus::Signaled(_, signal, _) => self.ended = Some(Step::Killed(signal as i32)),
-            WaitStatus::Stopped(pid, signal) => self.say(Step::Stopped {
+            WaitStatus::Exited(_, code) => self.exit_status = Some(ChildEvent::Exited(code)),
+            WaitStatus::Signaled(_, signal, _) => {
+                self.exit_status = Some(ChildEvent::Killed(signal as i32))
+            }
+            WaitStatus::Stopped(pid, signal) => self.send(ChildEvent::Stopped {
                 signal: signal as i32,
                 process: pid.as_raw(),
             }),
-            WaitStatus::Continued(_) => self.wake(),
+            WaitStatus::Continued(_) => self.resume_parent(),
             _ => {}
         }
     }
 
     /// Resumes `sluice` after the command was continued, since both may have been stopped together.
-    fn wake(&mut self) {
+    fn resume_parent(&mut self) {
         if Process::of(self.sluice).is_some_and(|it| it.is_stopped()) {
             // Don't forward this signal to the command.
-            self.hearing
-                .hear(By::Witness, Signal::SIGCONT, clock::now());
+            self.signal_log
+                .record(Recipient::Witness, Signal::SIGCONT, clock::now());
             let _ = kill(self.sluice, Signal::SIGCONT);
         }
     }
 
     /// Forwards the signals that did not reach the command.
-    fn pass_on(&mut self) {
+    fn forward_signals(&mut self) {
         let now = clock::now();
-        for signal in self.heard.pending().filter_map(|it| it.try_into().ok()) {
-            self.hearing.hear(By::Guardian, signal, now);
+        for signal in self.handlers.pending().filter_map(|it| it.try_into().ok()) {
+            self.signal_log.record(Recipient::Guardian, signal, now);
         }
-        if !self.hearing.is_due(now) {
+        if !self.signal_log.is_due(now) {
             return;
         }
-        for signal in self.witness.iter_mut().flat_map(|it| it.heard()) {
-            self.hearing.hear(By::Witness, signal, now);
+        for signal in self.witness.iter_mut().flat_map(|it| it.take_signals()) {
+            self.signal_log.record(Recipient::Witness, signal, now);
         }
         let group = |pid| getpgid(Some(pid)).ok();
         // Without `sluice`, a command that left its group would miss signals sent to that group.
@@ -373,41 +391,41 @@ impl Guard {
         let in_group =
             group(self.sluice) == group(self.command) || group(self.sluice) != Some(self.sluice);
         let mut before = None;
-        for signal in self.hearing.missed(in_group, now) {
+        for signal in self.signal_log.missed(in_group, now) {
             if let Some(before) = before.replace(signal) {
-                signals::until_taken(self.command, before);
+                signals::wait_for_delivery(self.command, before);
             }
-            if self.ended.is_none() && kill(self.command, signal) == Err(Errno::EPERM) {
-                self.say(Step::Unheard(signal as i32));
+            if self.exit_status.is_none() && kill(self.command, signal) == Err(Errno::EPERM) {
+                self.send(ChildEvent::Unheard(signal as i32));
             }
         }
     }
 
-    fn end_if_due(&mut self) {
+    fn enforce_deadlines(&mut self) {
         let due = self.watch.due(clock::now());
-        if due != Due::Wait && !std::mem::replace(&mut self.has_lost, true) {
-            self.say(Step::Overdue);
+        if due != DeadlineAction::Wait && !std::mem::replace(&mut self.has_lost, true) {
+            self.send(ChildEvent::Overdue);
         }
         match due {
-            Due::Wait => {}
-            Due::Term => {
-                let refused = processes::ask(&self.left());
-                self.refused(refused);
+            DeadlineAction::Wait => {}
+            DeadlineAction::Term => {
+                let unsignallable = processes::terminate(&self.remaining());
+                self.unsignallable(unsignallable);
             }
-            Due::Kill => {
-                let refused = processes::end(&self.left());
-                if refused.contains(&self.command) {
+            DeadlineAction::Kill => {
+                let unsignallable = processes::force_kill(&self.remaining());
+                if unsignallable.contains(&self.command) {
                     // Wait for the command to exit on its own, as its caller would without
                     // `sluice`.
-                    self.refused(refused);
-                    return std::thread::sleep(WAIT_EVERY);
+                    self.unsignallable(unsignallable);
+                    return std::thread::sleep(UNKILLABLE_POLL_INTERVAL);
                 }
-                self.refused(refused);
+                self.unsignallable(unsignallable);
                 self.kills = self.kills.saturating_add(1);
-                if self.kills > KILLS_MAX && self.ended.is_none() {
-                    self.ended = Some(Step::Killed(Signal::SIGKILL as i32));
+                if self.kills > KILLS_MAX && self.exit_status.is_none() {
+                    self.exit_status = Some(ChildEvent::Killed(Signal::SIGKILL as i32));
                 }
-                std::thread::sleep(KILL_EVERY);
+                std::thread::sleep(KILL_INTERVAL);
             }
         }
     }

@@ -19,14 +19,14 @@ use tokio::sync::mpsc;
 
 use super::platform;
 use super::processes::Process;
-use super::words::{ChildOrder, Step, Word, line, messages};
+use super::words::{ChildEvent, ControlMessage, SpawnRequest, encode, messages};
 
 /// Name of the hidden subcommand that runs a guardian.
 pub(in crate::cli) const NAME: &str = "guardian";
 /// Program name (`argv[0]`) of a guardian.
 pub(in crate::cli) const PROGRAM: &str = "slots-guardian";
 /// Capacity of the channel for child events.
-const STEPS_MAX: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
 /// A handle to a running guardian.
 #[derive(Debug)]
@@ -34,31 +34,34 @@ pub(super) struct Guardian {
     child: Child,
     input: PipeWriter,
     /// Events about the command. The channel closes when the guardian exits.
-    pub(super) steps: mpsc::Receiver<Step>,
+    pub(super) events: mpsc::Receiver<ChildEvent>,
 }
 
 impl Guardian {
     /// Spawns a guardian, which spawns the command. If this process exits, the guardian terminates
     /// the command.
-    pub(super) fn start(order: &ChildOrder, environment: &[(&str, String)]) -> io::Result<Self> {
-        let (words, mut input) = io::pipe()?;
-        let (output, steps) = io::pipe()?;
-        let child = spawn(&words, &steps, environment)?;
-        drop((words, steps));
-        input.write_all(&line(order))?;
-        let (tell, steps) = mpsc::channel(STEPS_MAX);
-        std::thread::spawn(move || messages(output).try_for_each(|it| tell.blocking_send(it)));
+    pub(super) fn start(
+        request: &SpawnRequest,
+        environment: &[(&str, String)],
+    ) -> io::Result<Self> {
+        let (control, mut input) = io::pipe()?;
+        let (output, events) = io::pipe()?;
+        let child = spawn(&control, &events, environment)?;
+        drop((control, events));
+        input.write_all(&encode(request))?;
+        let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
+        std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
         Ok(Self {
             child,
             input,
-            steps,
+            events,
         })
     }
 
     /// Sends a message to the guardian, if it is still running.
-    pub(super) fn say(&mut self, word: Word) {
+    pub(super) fn send(&mut self, message: ControlMessage) {
         // A dead guardian is detected when `events` closes.
-        let _ = self.input.write_all(&line(&word));
+        let _ = self.input.write_all(&encode(&message));
     }
 
     /// Returns `true` if the guardian has been stopped by a signal.
@@ -70,7 +73,7 @@ impl Guardian {
 
     /// Waits for the guardian to exit, which it does after the command, or kills it first if `kill`
     /// is set. Returns the signal that killed the guardian, if any.
-    pub(super) fn end(mut self, kill: bool) -> Option<i32> {
+    pub(super) fn wait(mut self, kill: bool) -> Option<i32> {
         if kill {
             let _ = self.child.kill();
         }
@@ -79,25 +82,25 @@ impl Guardian {
 }
 
 fn spawn(
-    words: &PipeReader,
-    steps: &PipeWriter,
+    control: &PipeReader,
+    events: &PipeWriter,
     environment: &[(&str, String)],
 ) -> io::Result<Child> {
     // Pass the pipes by descriptor number, since stdin and stdout belong to the command.
-    fcntl(words, FcntlArg::F_SETFD(FdFlag::empty()))?;
-    fcntl(steps, FcntlArg::F_SETFD(FdFlag::empty()))?;
-    itself()
+    fcntl(control, FcntlArg::F_SETFD(FdFlag::empty()))?;
+    fcntl(events, FcntlArg::F_SETFD(FdFlag::empty()))?;
+    current_exe_command()
         .arg0(PROGRAM)
         .arg(NAME)
-        .arg(words.as_raw_fd().to_string())
-        .arg(steps.as_raw_fd().to_string())
+        .arg(control.as_raw_fd().to_string())
+        .arg(events.as_raw_fd().to_string())
         .envs(environment.iter().map(|(name, value)| (name, value)))
         .spawn()
 }
 
 /// Returns a `Command` that re-executes this binary. On Linux this works even if the file was
 /// replaced or deleted.
-pub(in crate::cli) fn itself() -> Command {
+pub(in crate::cli) fn current_exe_command() -> Command {
     let path = if platform::is_linux() {
         "/proc/self/exe".into()
     } else {

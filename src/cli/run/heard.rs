@@ -13,15 +13,15 @@ use nix::sys::signal::Signal;
 use super::clock::Moment;
 
 /// Time allowed for a signal that is sent to one process at a time to reach all of them.
-const SETTLE: Duration = Duration::from_millis(200);
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 /// How long a signal is retained, to correlate it with the same signal in another process.
-const EXPLAINS: Duration = Duration::from_secs(1);
+const RETENTION: Duration = Duration::from_secs(1);
 /// Maximum number of retained signals. The oldest are dropped first.
-const HEARD_MAX: usize = 64;
+const ENTRIES_MAX: usize = 64;
 
 /// The process that received a signal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum By {
+pub(super) enum Recipient {
     /// `sluice` itself, which stands in for the command.
     Sluice,
     /// The guardian, which is in a separate process group.
@@ -31,8 +31,8 @@ pub(super) enum By {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Heard {
-    by: By,
+struct ReceivedSignal {
+    recipient: Recipient,
     signal: Signal,
     at: Moment,
     /// Whether the signal needs no further handling.
@@ -41,50 +41,58 @@ struct Heard {
 
 /// A log of recently received signals.
 #[derive(Debug, Default)]
-pub(super) struct Hearing(Vec<Heard>);
+pub(super) struct SignalLog(Vec<ReceivedSignal>);
 
-impl Hearing {
-    pub(super) fn hear(&mut self, by: By, signal: Signal, at: Moment) {
-        self.0.retain(|it| !it.settled || at.left(it.at) < EXPLAINS);
-        if self.0.len() >= HEARD_MAX {
+impl SignalLog {
+    pub(super) fn record(&mut self, recipient: Recipient, signal: Signal, at: Moment) {
+        self.0
+            .retain(|it| !it.settled || at.saturating_since(it.at) < RETENTION);
+        if self.0.len() >= ENTRIES_MAX {
             self.0.remove(0);
         }
-        self.0.push(Heard {
-            by,
+        self.0.push(ReceivedSignal {
+            recipient,
             signal,
             at,
-            settled: by == By::Witness,
+            settled: recipient == Recipient::Witness,
         });
     }
 
     /// Returns `true` if it is time to query the witness.
     pub(super) fn is_due(&self, now: Moment) -> bool {
         let mut waiting = self.0.iter().filter(|it| !it.settled);
-        waiting.any(|it| it.at.after(SETTLE) <= now)
+        waiting.any(|it| it.at.after(SETTLE_TIME) <= now)
     }
 
     /// Returns the time until the witness must be queried.
-    pub(super) fn rest(&self, now: Moment) -> Option<Duration> {
+    pub(super) fn next_timeout(&self, now: Moment) -> Option<Duration> {
         let waiting = self.0.iter().filter(|it| !it.settled);
-        waiting.map(|it| it.at.after(SETTLE).left(now)).min()
+        waiting
+            .map(|it| it.at.after(SETTLE_TIME).saturating_since(now))
+            .min()
     }
 
     /// Returns the signals that the command did not receive. Query the witness first. If `in_group`
     /// is set, a signal sent to the group of `sluice` counts as received by the command.
     pub(super) fn missed(&mut self, in_group: bool, now: Moment) -> Vec<Signal> {
-        let heard = self.0.clone();
-        let also = |by: By, signal| heard.iter().any(|it| it.by == by && it.signal == signal);
+        let received = self.0.clone();
+        let was_received_by = |recipient: Recipient, signal| {
+            received
+                .iter()
+                .any(|it| it.recipient == recipient && it.signal == signal)
+        };
         let mut missed = Vec::new();
         for it in self.0.iter_mut() {
-            if it.settled || it.at.after(SETTLE) > now {
+            if it.settled || it.at.after(SETTLE_TIME) > now {
                 continue;
             }
             it.settled = true;
-            let to_group = also(By::Witness, it.signal);
-            let reached = to_group && (in_group || also(By::Guardian, it.signal));
+            let to_group = was_received_by(Recipient::Witness, it.signal);
+            let reached = to_group && (in_group || was_received_by(Recipient::Guardian, it.signal));
             // A signal received by both `sluice` and the guardian is forwarded only once.
-            let twice = it.by == By::Guardian && also(By::Sluice, it.signal);
-            if !reached && !twice {
+            let is_duplicate = it.recipient == Recipient::Guardian
+                && was_received_by(Recipient::Sluice, it.signal);
+            if !reached && !is_duplicate {
                 missed.push(it.signal);
             }
         }
@@ -100,24 +108,24 @@ mod tests {
 
     /// Returns the number of signals forwarded to the command. Each entry is a recipient of SIGTERM
     /// and a time in milliseconds.
-    fn told(heard: &[(By, u64)], in_group: bool) -> usize {
-        let mut hearing = Hearing::default();
-        let mut told = 0;
+    fn forwarded(received: &[(Recipient, u64)], in_group: bool) -> usize {
+        let mut log = SignalLog::default();
+        let mut forwarded = 0;
         for now in (0..3_000).map(Moment) {
-            for (by, _) in heard.iter().filter(|it| it.1 == now.0) {
-                hearing.hear(*by, TERM, now);
+            for (recipient, _) in received.iter().filter(|it| it.1 == now.0) {
+                log.record(*recipient, TERM, now);
             }
-            if hearing.is_due(now) {
-                told += hearing.missed(in_group, now).len();
+            if log.is_due(now) {
+                forwarded += log.missed(in_group, now).len();
             }
         }
-        told
+        forwarded
     }
 
     #[test]
     fn a_signal_that_has_reached_the_command_is_not_passed_on() {
-        use By::{Guardian, Sluice, Witness};
-        for (heard, in_group, expected) in [
+        use Recipient::{Guardian, Sluice, Witness};
+        for (received, in_group, expected) in [
             (&[(Sluice, 5)][..], true, 1),
             (&[(Sluice, 5), (Sluice, 50)], true, 2),
             // Sent to the group.
@@ -136,17 +144,21 @@ mod tests {
             // Sent to `sluice` alone, long after a signal to the group.
             (&[(Sluice, 5), (Witness, 5), (Sluice, 1_500)], true, 1),
         ] {
-            assert_eq!(told(heard, in_group), expected, "{heard:?} {in_group}");
+            assert_eq!(
+                forwarded(received, in_group),
+                expected,
+                "{received:?} {in_group}"
+            );
         }
     }
 
     #[test]
     fn another_signal_to_the_witness_does_not_count() {
-        let mut hearing = Hearing::default();
-        hearing.hear(By::Witness, Signal::SIGWINCH, Moment(5));
-        hearing.hear(By::Sluice, TERM, Moment(6));
-        assert_eq!(hearing.rest(Moment(6)), Some(SETTLE));
-        assert_eq!(hearing.missed(true, Moment(206)), [TERM]);
-        assert_eq!(hearing.rest(Moment(206)), None);
+        let mut log = SignalLog::default();
+        log.record(Recipient::Witness, Signal::SIGWINCH, Moment(5));
+        log.record(Recipient::Sluice, TERM, Moment(6));
+        assert_eq!(log.next_timeout(Moment(6)), Some(SETTLE_TIME));
+        assert_eq!(log.missed(true, Moment(206)), [TERM]);
+        assert_eq!(log.next_timeout(Moment(206)), None);
     }
 }

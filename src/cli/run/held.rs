@@ -11,12 +11,12 @@ use super::signals::Signals;
 use crate::client::{Slots, Token};
 
 /// Timeout for releasing the slots after the command exits.
-pub(super) const DRAIN: Duration = Duration::from_secs(10);
+pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The release timeout for slots held on behalf of a pod. Much longer, because they are otherwise
 /// not freed until the pod terminates.
-const FOR_A_POD: Duration = Duration::from_secs(3_600);
+const POD_RELEASE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The lease duration assumed for slots that need no renewal.
-const NO_END: Duration = Duration::from_secs(10 * 365 * 86_400);
+const UNLIMITED_LEASE: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// Slots and locks held and renewed by the SDK.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Held {
     /// Returns the fencing tokens of limits, or of locks if `locks` is set, formatted for the
     /// command's environment.
     pub(in crate::cli) fn tokens(&self, locks: bool) -> String {
-        texts(&self.slots.tokens(), &self.namespace, locks)
+        format_tokens(&self.slots.tokens(), &self.namespace, locks)
     }
 
     /// Returns the command's deadlines under the current lease.
@@ -45,20 +45,23 @@ impl Held {
         // Read the clock first, so that a delay between these lines moves the deadlines earlier
         // rather than later.
         let now = clock::now();
-        let (left, lease) = self.slots.lease().unwrap_or((NO_END, NO_END));
-        Deadlines::of(lease, left, now)
+        let (remaining, lease) = self
+            .slots
+            .lease()
+            .unwrap_or((UNLIMITED_LEASE, UNLIMITED_LEASE));
+        Deadlines::of(lease, remaining, now)
     }
 
     /// Releases the slots and waits for the server's response, or until a signal arrives. Without a
     /// response, leased slots are freed when the lease expires.
     pub(in crate::cli) async fn release(self) -> Result<(), String> {
-        let within = match self.slots.lease() {
-            Some(_) => DRAIN,
-            None => FOR_A_POD,
+        let timeout = match self.slots.lease() {
+            Some(_) => RELEASE_TIMEOUT,
+            None => POD_RELEASE_TIMEOUT,
         };
         let signal = async {
             match Signals::listen() {
-                Ok(mut signals) => signals.end().await,
+                Ok(mut signals) => signals.next_terminating().await,
                 Err(_) => std::future::pending().await,
             }
         };
@@ -66,8 +69,8 @@ impl Held {
             biased;
             released = self.slots.release() => released.map_err(|error| error.to_string()),
             signal = signal => Err(format!("received {signal} before the API server responded")),
-            () = tokio::time::sleep(within) => {
-                Err(format!("the API server did not respond within {} s", within.as_secs()))
+            () = tokio::time::sleep(timeout) => {
+                Err(format!("the API server did not respond within {} s", timeout.as_secs()))
             }
         };
         self.granted.store(false, Ordering::Relaxed);
@@ -77,13 +80,13 @@ impl Held {
 
 /// Formats tokens as `db=1795255800000042,licences/matlab=7`. Keys outside the `own` namespace are
 /// qualified.
-fn texts(tokens: &[Token], own: &str, locks: bool) -> String {
+fn format_tokens(tokens: &[Token], own: &str, locks: bool) -> String {
     let of_kind = tokens.iter().filter(|it| it.lock == locks);
-    let texts = of_kind.map(|it| match it.namespace == own {
+    let entries = of_kind.map(|it| match it.namespace == own {
         true => format!("{}={}", it.key, it.token),
         false => format!("{}/{}={}", it.namespace, it.key, it.token),
     });
-    texts.collect::<Vec<_>>().join(",")
+    entries.collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -104,7 +107,10 @@ mod tests {
             token(true, "team", "deploy", 7),
             token(false, "licences", "matlab", 5),
         ];
-        assert_eq!(texts(&tokens, "team", false), "gpu=42,licences/matlab=5");
-        assert_eq!(texts(&tokens, "team", true), "deploy=7");
+        assert_eq!(
+            format_tokens(&tokens, "team", false),
+            "gpu=42,licences/matlab=5"
+        );
+        assert_eq!(format_tokens(&tokens, "team", true), "deploy=7");
     }
 }

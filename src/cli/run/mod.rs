@@ -45,7 +45,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::look::Scope;
 use crate::client::Pod;
-use ask::{RequestArgs, TermsArgs};
+use ask::{AcquireOptions, RequestArgs};
 use backend::Backend;
 use signals::Signals;
 
@@ -84,9 +84,9 @@ Examples:
 {}", exit::HELP))]
 pub(super) struct Arguments {
     #[command(flatten)]
-    asked: RequestArgs,
+    request: RequestArgs,
     #[command(flatten)]
-    ran: Ran,
+    command_args: CommandArgs,
 }
 
 /// Arguments of `sluice lock`.
@@ -106,20 +106,20 @@ pub(super) struct LockArguments {
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
-    terms: TermsArgs,
+    acquire: AcquireOptions,
     #[command(flatten)]
-    ran: Ran,
+    command_args: CommandArgs,
 }
 
 /// The command to run and its options.
 #[derive(Debug, clap::Args)]
-struct Ran {
+struct CommandArgs {
     /// Hold the slots for the lifetime of this pod, without renewals and across container restarts.
     /// Requires the environment variables SLUICE_POD_NAME, SLUICE_POD_UID and SLUICE_CONTAINER.
     #[arg(long, help_heading = "Request")]
     pod: bool,
     #[command(flatten)]
-    how: How,
+    options: RunOptions,
     /// Command to run, and its arguments.
     #[arg(
         value_name = "CMD",
@@ -132,7 +132,7 @@ struct Ran {
 
 /// Output and connection options shared by the commands that acquire slots.
 #[derive(Debug, clap::Args)]
-pub(super) struct How {
+pub(super) struct RunOptions {
     /// Do not print progress, or an error if the slots are not granted in time; check the exit code
     /// instead.
     #[arg(short, long, help_heading = "Options")]
@@ -142,30 +142,34 @@ pub(super) struct How {
 }
 
 pub(super) async fn run(arguments: Arguments) -> Result<u8, CliError> {
-    run_while(arguments.asked, &arguments.ran).await
+    run_with_slots(arguments.request, &arguments.command_args).await
 }
 
 pub(super) async fn lock(arguments: LockArguments) -> Result<u8, CliError> {
-    let asked = RequestArgs::locks(arguments.name, arguments.terms);
-    run_while(asked, &arguments.ran).await
+    let request_args = RequestArgs::locks(arguments.name, arguments.acquire);
+    run_with_slots(request_args, &arguments.command_args).await
 }
 
 /// Acquires slots, runs the command, and releases the slots.
-async fn run_while(asked: RequestArgs, ran: &Ran) -> Result<u8, CliError> {
-    let ask = asked.ask(&wait::purpose(&ran.command))?;
-    let pod = ran.pod.then(Pod::from_env).transpose();
-    let pod = pod.map_err(|why| CliError::Usage(format!("--pod: {why}")))?;
-    processes::bury_strangers();
+async fn run_with_slots(
+    request_args: RequestArgs,
+    command_args: &CommandArgs,
+) -> Result<u8, CliError> {
+    let request = request_args.validate(&wait::default_holder(&command_args.command))?;
+    let pod = command_args.pod.then(Pod::from_env).transpose();
+    let pod = pod.map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
+    processes::reap_zombies();
     let mut signals = Signals::listen()?;
-    signals.hear_held();
-    let backend = Backend::open(&ran.how.scope, pod, warnings::print).await?;
-    let acquiring = backend.acquire(&ask);
-    let quiet = ran.how.quiet;
-    let done = match wait::shown(acquiring, &backend, &ask, &mut signals, quiet).await {
-        Ok(held) => supervise::supervise(held, &ran.command, &mut signals, quiet).await,
+    signals.forward_blocked();
+    let backend = Backend::open(&command_args.options.scope, pod, warnings::print).await?;
+    let acquiring = backend.acquire(&request);
+    let quiet = command_args.options.quiet;
+    let result = match wait::with_progress(acquiring, &backend, &request, &mut signals, quiet).await
+    {
+        Ok(held) => supervise::supervise(held, &command_args.command, &mut signals, quiet).await,
         Err(error) => Err(error.unless_quiet(quiet)),
     };
     // If a release fails, the slots are freed when the lease expires.
-    let _ = signals.unless_ended(backend.close()).await;
-    done
+    let _ = signals.unless_interrupted(backend.close()).await;
+    result
 }

@@ -20,10 +20,10 @@ use super::platform;
 pub(in crate::cli) use descendants::Descendants;
 
 /// How often to scan for zombies when running as PID 1 of a container.
-const BURY_EVERY: Duration = Duration::from_secs(1);
+const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A source of process information. Unreadable data is returned as empty or `None`.
-trait Table: Sync {
+trait ProcessTable: Sync {
     fn process(&self, pid: Pid) -> Option<Process>;
     fn processes(&self) -> Vec<Process>;
     /// Returns the processes whose initial environment contains this `NAME=VALUE` entry.
@@ -33,7 +33,7 @@ trait Table: Sync {
     fn environment(&self, pid: Pid) -> Vec<Vec<u8>>;
 }
 
-fn table() -> &'static dyn Table {
+fn table() -> &'static dyn ProcessTable {
     match platform::is_linux() {
         true => &procfs::Procfs,
         false => &ps::Ps,
@@ -65,7 +65,7 @@ impl Identity {
 
     /// Returns `true` if the process exists and is not a zombie.
     pub(in crate::cli) fn is_running(self) -> bool {
-        Process::of(self.pid()).is_some_and(|it| it.identity() == self && !it.has_ended())
+        Process::of(self.pid()).is_some_and(|it| it.identity() == self && !it.has_exited())
     }
 }
 
@@ -81,14 +81,14 @@ impl Process {
     }
 
     /// Returns a human-readable description: the process ID and, if readable, the program name.
-    pub(in crate::cli) fn told(pid: i32) -> String {
+    pub(in crate::cli) fn describe(pid: i32) -> String {
         let name = table().name(Pid::from_raw(pid));
         let name = name.map_or_else(String::new, |it| format!(" ({it})"));
         format!("process {pid}{name}")
     }
 
     /// Returns `true` if the process has exited. It may still be a zombie.
-    pub(in crate::cli) fn has_ended(&self) -> bool {
+    pub(in crate::cli) fn has_exited(&self) -> bool {
         matches!(self.state, 'Z' | 'X')
     }
 
@@ -105,7 +105,7 @@ pub(in crate::cli) fn started_by(root: Pid, claim: &str) -> Vec<Pid> {
 }
 
 /// Returns the descendants of `roots` among `all`, excluding the roots.
-pub(in crate::cli) fn below(all: &[Process], roots: &[Pid]) -> Vec<Pid> {
+pub(in crate::cli) fn descendants_of(all: &[Process], roots: &[Pid]) -> Vec<Pid> {
     let mut found = roots.to_vec();
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
@@ -127,9 +127,9 @@ pub(in crate::cli) fn in_session(session: Pid) -> Vec<Process> {
         return Vec::new();
     }
     // `getsid` is much cheaper than reading the status of every process.
-    let members = procfs::numbers().filter(|it| getsid(Some(*it)) == Ok(session));
+    let members = procfs::pids().filter(|it| getsid(Some(*it)) == Ok(session));
     let members = members.filter_map(Process::of);
-    members.filter(|it| !it.has_ended()).collect()
+    members.filter(|it| !it.has_exited()).collect()
 }
 
 /// Returns the command line of a process. Empty if it cannot be read.
@@ -143,7 +143,7 @@ pub(in crate::cli) fn environment(pid: Pid) -> Vec<Vec<u8>> {
 }
 
 /// Returns the ancestors of this process, starting with its parent.
-pub(in crate::cli) fn above() -> Vec<Pid> {
+pub(in crate::cli) fn ancestors() -> Vec<Pid> {
     let all = table().processes();
     let mut found = vec![Pid::this()];
     let parent_of = |pid: Pid| Some(all.iter().find(|it| it.pid == pid)?.parent);
@@ -165,28 +165,28 @@ pub(in crate::cli) fn with_variable(name: &str, value: &str) -> Vec<Pid> {
 
 /// Sends SIGTERM, followed by SIGCONT so that stopped processes can handle it. Returns the
 /// processes that cannot be signalled.
-pub(in crate::cli) fn ask(processes: &[Pid]) -> Vec<Pid> {
-    let refused = send(processes, Some(Signal::SIGTERM));
+pub(in crate::cli) fn terminate(processes: &[Pid]) -> Vec<Pid> {
+    let denied = send(processes, Some(Signal::SIGTERM));
     send(processes, Some(Signal::SIGCONT));
-    refused
+    denied
 }
 
 /// Sends SIGKILL. Returns the processes that cannot be signalled.
-pub(super) fn end(processes: &[Pid]) -> Vec<Pid> {
+pub(super) fn force_kill(processes: &[Pid]) -> Vec<Pid> {
     send(processes, Some(Signal::SIGKILL))
 }
 
 /// Returns the processes that cannot be signalled because they run as another user, as under
 /// `sudo`.
-pub(in crate::cli) fn beyond_reach(processes: &[Pid]) -> Vec<Pid> {
+pub(in crate::cli) fn unsignallable(processes: &[Pid]) -> Vec<Pid> {
     send(processes, None)
 }
 
 fn send(processes: &[Pid], signal: Option<Signal>) -> Vec<Pid> {
-    let mut refused = processes.to_vec();
+    let mut denied = processes.to_vec();
     // Any other error means that the process has already exited.
-    refused.retain(|pid| kill(*pid, signal) == Err(Errno::EPERM));
-    refused
+    denied.retain(|pid| kill(*pid, signal) == Err(Errno::EPERM));
+    denied
 }
 
 /// Makes this process a subreaper, so that it adopts orphaned descendants (Linux only).
@@ -202,20 +202,20 @@ pub(super) fn adopt_orphans() {
 ///
 /// Direct children are reaped by the code that spawned them, so only a process that is a zombie in
 /// two consecutive scans is reaped here.
-pub(super) fn bury_strangers() {
+pub(super) fn reap_zombies() {
     if std::process::id() != 1 {
         return;
     }
     std::thread::spawn(|| {
         let mut before = Vec::new();
         loop {
-            std::thread::sleep(BURY_EVERY);
-            let mut ended = table().processes();
-            ended.retain(|it| it.parent == Pid::this() && it.has_ended());
-            for it in ended.iter().filter(|it| before.contains(*it)) {
+            std::thread::sleep(REAP_INTERVAL);
+            let mut zombies = table().processes();
+            zombies.retain(|it| it.parent == Pid::this() && it.has_exited());
+            for it in zombies.iter().filter(|it| before.contains(*it)) {
                 let _ = waitpid(it.pid, Some(WaitPidFlag::WNOHANG));
             }
-            before = ended;
+            before = zombies;
         }
     });
 }
@@ -239,7 +239,7 @@ mod tests {
     fn a_search_for_children_ends_even_in_a_cycle() {
         let all =
             [(5, 1), (6, 5), (7, 6), (8, 1), (5, 7)].map(|(pid, parent)| process(pid, parent));
-        let found = below(&all, &[Pid::from_raw(5)]);
+        let found = descendants_of(&all, &[Pid::from_raw(5)]);
         assert_eq!(found, [6, 7].map(Pid::from_raw));
     }
 
@@ -259,7 +259,7 @@ mod tests {
         }
         child.kill().unwrap();
         // The child is a zombie until it is reaped.
-        while !Process::of(pid).unwrap().has_ended() {
+        while !Process::of(pid).unwrap().has_exited() {
             std::thread::yield_now();
         }
         assert!(!started_by(Pid::this(), "").contains(&pid));

@@ -11,47 +11,47 @@ use super::clock::Moment;
 
 /// Delay before the first check. It doubles after every check, because each one scans the whole
 /// process table.
-const LOOK_AFTER: Duration = Duration::from_millis(250);
+const INITIAL_DELAY: Duration = Duration::from_millis(250);
 
 /// The processes known to be unsignallable, and the schedule for the next check.
 #[derive(Debug)]
-pub(super) struct Reach {
-    look_at: Moment,
-    pause: Duration,
+pub(super) struct SignalAccess {
+    next_check: Moment,
+    delay: Duration,
     /// The processes that could not be signalled on the last attempt.
-    pub(super) refused: Vec<Pid>,
+    pub(super) unsignallable: Vec<Pid>,
     /// The most recently reported process.
-    told: Option<Pid>,
+    reported: Option<Pid>,
 }
 
-impl Reach {
+impl SignalAccess {
     /// Creates the state for a command that starts at `now`.
     pub(super) fn new(now: Moment) -> Self {
         Self {
-            look_at: now.after(LOOK_AFTER),
-            pause: LOOK_AFTER,
-            refused: Vec::new(),
-            told: None,
+            next_check: now.after(INITIAL_DELAY),
+            delay: INITIAL_DELAY,
+            unsignallable: Vec::new(),
+            reported: None,
         }
     }
 
     /// Returns `true` if a check is due, and schedules the next one. Checks stop once a process has
     /// been reported.
     pub(super) fn is_due(&mut self, now: Moment) -> bool {
-        if self.told.is_some() || now < self.look_at {
+        if self.reported.is_some() || now < self.next_check {
             return false;
         }
-        self.pause = self.pause.saturating_mul(2);
-        self.look_at = now.after(self.pause);
+        self.delay = self.delay.saturating_mul(2);
+        self.next_check = now.after(self.delay);
         true
     }
 
     /// Records the processes that could not be signalled. Returns the first one, unless it was the
     /// last one reported.
-    pub(super) fn note(&mut self, refused: Vec<Pid>) -> Option<Pid> {
-        self.refused = refused;
-        let first = self.refused.first().copied()?;
-        (self.told.replace(first) != Some(first)).then_some(first)
+    pub(super) fn record(&mut self, unsignallable: Vec<Pid>) -> Option<Pid> {
+        self.unsignallable = unsignallable;
+        let first = self.unsignallable.first().copied()?;
+        (self.reported.replace(first) != Some(first)).then_some(first)
     }
 }
 
@@ -61,16 +61,16 @@ mod tests {
 
     #[test]
     fn a_command_is_looked_at_ever_less_often_until_a_process_is_found() {
-        let mut reach = Reach::new(Moment(0));
-        let looks: Vec<u64> = (0..60_000)
-            .filter(|now| reach.is_due(Moment(*now)))
+        let mut access = SignalAccess::new(Moment(0));
+        let checks: Vec<u64> = (0..60_000)
+            .filter(|now| access.is_due(Moment(*now)))
             .collect();
-        assert_eq!(looks, [250, 750, 1_750, 3_750, 7_750, 15_750, 31_750]);
+        assert_eq!(checks, [250, 750, 1_750, 3_750, 7_750, 15_750, 31_750]);
         let [process, other] = [7, 8].map(Pid::from_raw);
-        assert_eq!(reach.note(Vec::new()), None);
-        assert_eq!(reach.note(vec![process, other]), Some(process));
-        assert_eq!(reach.note(vec![process]), None);
-        assert_eq!(reach.note(vec![other]), Some(other));
-        assert!(!reach.is_due(Moment(u64::MAX)));
+        assert_eq!(access.record(Vec::new()), None);
+        assert_eq!(access.record(vec![process, other]), Some(process));
+        assert_eq!(access.record(vec![process]), None);
+        assert_eq!(access.record(vec![other]), Some(other));
+        assert!(!access.is_due(Moment(u64::MAX)));
     }
 }

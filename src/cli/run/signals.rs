@@ -18,10 +18,10 @@ use super::platform;
 use crate::cli::error::CliError;
 
 /// Capacity of the signal channel.
-const SIGNALS_MAX: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 /// Signals commonly sent by service managers, terminals and users, which a program may want to
 /// handle.
-const HEARD: [Signal; 9] = [
+const HANDLED: [Signal; 9] = [
     Signal::SIGHUP,
     Signal::SIGINT,
     Signal::SIGQUIT,
@@ -36,56 +36,57 @@ const HEARD: [Signal; 9] = [
 const STOPS: [Signal; 3] = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
 /// Time before a signal can interrupt a wait. The signal that killed the command may reach this
 /// process slightly later, and must not interrupt it.
-pub(super) const SOON: Duration = Duration::from_secs(1);
+pub(super) const SIGNAL_GRACE: Duration = Duration::from_secs(1);
 /// Window within which signals count as simultaneous, for example because the process was not
 /// scheduled. The kernel delivers such signals in numeric order but their handlers run in reverse,
 /// so they are sorted by number.
-const TOGETHER: Duration = Duration::from_millis(5);
+const COALESCE_WINDOW: Duration = Duration::from_millis(5);
 /// Interval and maximum number of polls while waiting for a signal to be delivered.
-const TAKEN_EVERY: Duration = Duration::from_millis(5);
-const TAKEN_LOOKS: u32 = 100;
+const DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const DELIVERY_POLLS_MAX: u32 = 100;
 
 /// A stream of the signals received by this process.
 #[derive(Debug)]
 pub(in crate::cli) struct Signals {
-    heard: mpsc::Receiver<Signal>,
-    tell: mpsc::Sender<Signal>,
+    receiver: mpsc::Receiver<Signal>,
+    sender: mpsc::Sender<Signal>,
     has_command: Arc<AtomicBool>,
 }
 
 impl Signals {
     /// Installs the signal handlers. Signals that were ignored at startup stay ignored (`nohup`).
     pub(in crate::cli) fn listen() -> Result<Self, CliError> {
-        let (tell, heard) = mpsc::channel(SIGNALS_MAX);
+        let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let ignored = ignored();
         let mut streams = Vec::new();
-        for it in HEARD.into_iter().filter(|it| !is_in(ignored, *it)) {
+        for it in HANDLED.into_iter().filter(|it| !is_in(ignored, *it)) {
             let kind = SignalKind::from_raw(it as i32);
             streams.push((it, signal(kind).map_err(CliError::Signal)?));
         }
-        let told = tell.clone();
+        let task_sender = sender.clone();
         // Use a single task to preserve order: of several tasks woken together, the last may run
         // first.
         tokio::spawn(async move {
             loop {
-                let mut come = poll_fn(|context| match received(&mut streams, context) {
-                    come if come.is_empty() => Poll::Pending,
-                    come => Poll::Ready(come),
+                let mut pending = poll_fn(|context| match received(&mut streams, context) {
+                    pending if pending.is_empty() => Poll::Pending,
+                    pending => Poll::Ready(pending),
                 })
                 .await;
-                tokio::time::sleep(TOGETHER).await;
-                come.extend(poll_fn(|context| Poll::Ready(received(&mut streams, context))).await);
-                come.sort();
-                for it in come {
-                    if told.send(it).await.is_err() {
+                tokio::time::sleep(COALESCE_WINDOW).await;
+                pending
+                    .extend(poll_fn(|context| Poll::Ready(received(&mut streams, context))).await);
+                pending.sort();
+                for it in pending {
+                    if task_sender.send(it).await.is_err() {
                         return;
                     }
                 }
             }
         });
         Ok(Self {
-            heard,
-            tell,
+            receiver,
+            sender,
             has_command: Arc::default(),
         })
     }
@@ -93,13 +94,13 @@ impl Signals {
     /// Spawns a thread that receives the signals blocked by [`block_forwarded`] and forwards them
     /// to the command. While no command is running, Ctrl-Z stops this process as usual and ignored
     /// signals stay ignored.
-    pub(super) fn hear_held(&self) {
-        let (tell, has_command) = (self.tell.clone(), Arc::clone(&self.has_command));
-        let (held, ignores_stops) = (held(), is_in(ignored(), Signal::SIGTSTP));
+    pub(super) fn forward_blocked(&self) {
+        let (sender, has_command) = (self.sender.clone(), Arc::clone(&self.has_command));
+        let (forwarded_set, ignores_stops) = (forwarded_set(), is_in(ignored(), Signal::SIGTSTP));
         std::thread::spawn(move || {
-            while let Ok(signal) = held.wait() {
+            while let Ok(signal) = forwarded_set.wait() {
                 if has_command.load(Ordering::Relaxed) {
-                    if tell.blocking_send(signal).is_err() {
+                    if sender.blocking_send(signal).is_err() {
                         return;
                     }
                 } else if signal == Signal::SIGTSTP && !ignores_stops {
@@ -111,20 +112,20 @@ impl Signals {
 
     /// Sets whether a command is running. While one is, `sluice` stops only after the command has
     /// stopped, so that an editor can restore the terminal first.
-    pub(super) fn for_command(&self, runs: bool) {
-        self.has_command.store(runs, Ordering::Relaxed);
+    pub(super) fn set_command_running(&self, is_running: bool) {
+        self.has_command.store(is_running, Ordering::Relaxed);
     }
 
     /// Waits for the next signal.
     pub(in crate::cli) async fn next(&mut self) -> Signal {
-        match self.heard.recv().await {
+        match self.receiver.recv().await {
             Some(signal) => signal,
             None => std::future::pending().await,
         }
     }
 
     /// Waits for the next terminating signal.
-    pub(in crate::cli) async fn end(&mut self) -> Signal {
+    pub(in crate::cli) async fn next_terminating(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
             if is_terminating(signal) {
@@ -135,15 +136,18 @@ impl Signals {
 
     /// Awaits a future that usually completes quickly. After [`SIGNAL_GRACE`], a terminating signal
     /// cancels it and `None` is returned.
-    pub(super) async fn unless_ended<T>(&mut self, what: impl Future<Output = T>) -> Option<T> {
-        let mut what = std::pin::pin!(what);
-        if let Ok(done) = tokio::time::timeout(SOON, &mut what).await {
-            return Some(done);
+    pub(super) async fn unless_interrupted<T>(
+        &mut self,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut future = std::pin::pin!(future);
+        if let Ok(output) = tokio::time::timeout(SIGNAL_GRACE, &mut future).await {
+            return Some(output);
         }
-        while self.heard.try_recv().is_ok() {}
+        while self.receiver.try_recv().is_ok() {}
         tokio::select! {
-            done = what => Some(done),
-            _ = self.end() => None,
+            output = future => Some(output),
+            _ = self.next_terminating() => None,
         }
     }
 }
@@ -161,11 +165,11 @@ fn received(
     streams: &mut [(Signal, tokio::signal::unix::Signal)],
     context: &mut Context<'_>,
 ) -> Vec<Signal> {
-    let come = streams.iter_mut().filter_map(|(signal, stream)| {
-        let has_come = stream.poll_recv(context) == Poll::Ready(Some(()));
-        has_come.then_some(*signal)
+    let pending = streams.iter_mut().filter_map(|(signal, stream)| {
+        let is_pending = stream.poll_recv(context) == Poll::Ready(Some(()));
+        is_pending.then_some(*signal)
     });
-    come.collect()
+    pending.collect()
 }
 
 /// Ensures that child exit statuses are reported.
@@ -173,7 +177,7 @@ fn received(
 /// If the caller ignores SIGCHLD, this process inherits that disposition, and the kernel discards
 /// children as soon as they exit. The command gets the default disposition, as it does under
 /// `timeout`.
-pub(in crate::cli) fn hear_children() {
+pub(in crate::cli) fn reset_sigchld() {
     // Installing a handler replaces `SIG_IGN`. If this fails, the command's exit code may be
     // unknown.
     let _ = signal_hook::flag::register(Signal::SIGCHLD as i32, Arc::default());
@@ -181,24 +185,24 @@ pub(in crate::cli) fn hear_children() {
 
 /// Blocks the signals meant only for the command: Ctrl-Z, and ignored signals, which the command
 /// may still handle. Must be called on the main thread before any other is spawned.
-pub(in crate::cli) fn hold() {
+pub(in crate::cli) fn block_forwarded() {
     // If this fails, `sluice` stops slightly before its command and forwards fewer signals.
-    let _ = held().thread_block();
+    let _ = forwarded_set().thread_block();
 }
 
 /// Undoes [`block_forwarded`] in a child process that spawns other programs.
-pub(super) fn free() {
-    let _ = HEARD
+pub(super) fn unblock_all() {
+    let _ = HANDLED
         .into_iter()
         .chain(STOPS)
         .collect::<SigSet>()
         .thread_unblock();
 }
 
-fn held() -> SigSet {
+fn forwarded_set() -> SigSet {
     let ignored = ignored();
-    let held = HEARD.into_iter().filter(|it| is_in(ignored, *it));
-    held.chain([Signal::SIGTSTP]).collect()
+    let forwarded_set = HANDLED.into_iter().filter(|it| is_in(ignored, *it));
+    forwarded_set.chain([Signal::SIGTSTP]).collect()
 }
 
 /// Stops this process with `signal`. Returns once the process is continued.
@@ -216,23 +220,23 @@ pub(super) fn stop(signal: Signal) {
 
 /// Installs signal handlers without an async runtime. Ignored signals stay ignored, including in
 /// programs spawned later.
-pub(super) fn hear() -> io::Result<signal_hook::iterator::Signals> {
+pub(super) fn install_handlers() -> io::Result<signal_hook::iterator::Signals> {
     let ignored = ignored();
-    let wanted = HEARD.into_iter().chain([Signal::SIGTSTP]);
+    let wanted = HANDLED.into_iter().chain([Signal::SIGTSTP]);
     let wanted = wanted.filter(|it| !is_in(ignored, *it));
     signal_hook::iterator::Signals::new(wanted.map(|it| it as i32))
 }
 
 /// Records all handled and stop signals, even ignored ones, in the returned bitmask. The terminal
 /// can then no longer stop this process. Only for processes that spawn no children.
-pub(super) fn hear_all() -> nix::Result<Arc<AtomicU64>> {
-    let all: SigSet = HEARD.into_iter().chain(STOPS).collect();
+pub(super) fn record_all() -> nix::Result<Arc<AtomicU64>> {
+    let all: SigSet = HANDLED.into_iter().chain(STOPS).collect();
     all.thread_block()?;
     let mask = Arc::new(AtomicU64::new(0));
-    let heard = Arc::clone(&mask);
+    let recorded = Arc::clone(&mask);
     std::thread::spawn(move || {
         while let Ok(signal) = all.wait() {
-            heard.fetch_or(bit(signal), Ordering::SeqCst);
+            recorded.fetch_or(bit(signal), Ordering::SeqCst);
         }
     });
     Ok(mask)
@@ -241,7 +245,7 @@ pub(super) fn hear_all() -> nix::Result<Arc<AtomicU64>> {
 /// Terminates this process with the signal that killed its command, so that the caller observes an
 /// interrupt as such. Does nothing as PID 1 of a container, which cannot be killed by its own
 /// signals.
-pub(in crate::cli) fn end_by(signal: i32) {
+pub(in crate::cli) fn reraise(signal: i32) {
     if std::process::id() == 1 {
         return;
     }
@@ -264,7 +268,7 @@ fn ignored() -> u64 {
 /// signals, and a POSIX shell cannot trap a signal that was ignored on entry. Tests launch the
 /// shell through `wrapper`.
 fn probe_ignored(wrapper: &[&str]) -> u64 {
-    let probed = HEARD.into_iter();
+    let probed = HANDLED.into_iter();
     let probed = probed.filter(|it| !matches!(it, Signal::SIGCONT | Signal::SIGWINCH));
     let numbers: Vec<String> = probed.clone().map(|it| (it as i32).to_string()).collect();
     let script = format!(
@@ -295,10 +299,10 @@ pub(in crate::cli) fn ignores(pid: nix::unistd::Pid, signal: Signal) -> Option<b
 
 /// Waits up to half a second for `signal` to be delivered to a process. If two signals were pending
 /// at the same time, the process would handle the later one first.
-pub(super) fn until_taken(pid: nix::unistd::Pid, signal: Signal) {
+pub(super) fn wait_for_delivery(pid: nix::unistd::Pid, signal: Signal) {
     let pid = pid.to_string();
-    for _ in 0..TAKEN_LOOKS {
-        std::thread::sleep(TAKEN_EVERY);
+    for _ in 0..DELIVERY_POLLS_MAX {
+        std::thread::sleep(DELIVERY_POLL_INTERVAL);
         let has = |name| mask(&pid, name).is_some_and(|it| is_in(it, signal));
         if !has("ShdPnd:") || has("SigBlk:") {
             return;
@@ -321,8 +325,8 @@ pub(super) fn is_in(mask: u64, signal: Signal) -> bool {
 
 /// Returns the bit for `signal` in the kernel's signal masks.
 fn bit(signal: Signal) -> u64 {
-    let place = u32::try_from(signal as i32).unwrap_or(0).saturating_sub(1);
-    1_u64.checked_shl(place).unwrap_or(0)
+    let index = u32::try_from(signal as i32).unwrap_or(0).saturating_sub(1);
+    1_u64.checked_shl(index).unwrap_or(0)
 }
 
 #[cfg(test)]

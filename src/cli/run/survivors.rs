@@ -7,7 +7,7 @@
 use nix::unistd::{Pid, getsid};
 
 use super::clock::{self, Moment};
-use super::signals::SOON;
+use super::signals::SIGNAL_GRACE;
 
 /// The state of the guardian's wait for survivors.
 #[derive(Debug)]
@@ -29,16 +29,19 @@ impl Survivors {
     }
 
     /// Returns a survivor among the remaining processes of the command.
-    pub(super) fn find(&mut self, left: &[Pid]) -> Option<Pid> {
-        let mut left = left.iter().copied();
-        let found = left.find(|it| getsid(Some(*it)).is_ok_and(|it| Some(it) == self.session))?;
+    pub(super) fn find(&mut self, remaining: &[Pid]) -> Option<Pid> {
+        let mut remaining = remaining.iter().copied();
+        let found =
+            remaining.find(|it| getsid(Some(*it)).is_ok_and(|it| Some(it) == self.session))?;
         self.since.get_or_insert_with(clock::now);
         Some(found)
     }
 
     /// Returns `true` once, when the wait has lasted long enough to need an explanation.
     pub(super) fn should_report(&mut self) -> bool {
-        let is_long = self.since.is_some_and(|it| clock::now() >= it.after(SOON));
+        let is_long = self
+            .since
+            .is_some_and(|it| clock::now() >= it.after(SIGNAL_GRACE));
         is_long && !std::mem::replace(&mut self.is_reported, true)
     }
 

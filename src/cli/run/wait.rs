@@ -10,53 +10,53 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::ask::{self, Ask};
+use super::ask::{self, ValidatedRequest};
 use super::backend::{Backend, Detail};
 use super::signals::Signals;
 use crate::cli::error::CliError;
 use crate::cli::output;
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
-pub(super) const SILENT: Duration = Duration::from_secs(1);
+pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// How often the status line is redrawn.
-const DRAW_EVERY: Duration = Duration::from_millis(250);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the requested limits and locks are read.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The spinner frames.
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
 
 /// Awaits `future` while displaying why the request is still waiting. A terminating signal
 /// interrupts the wait.
-pub(in crate::cli) async fn shown<T>(
-    what: impl Future<Output = Result<T, CliError>>,
+pub(in crate::cli) async fn with_progress<T>(
+    future: impl Future<Output = Result<T, CliError>>,
     backend: &Backend,
-    ask: &Ask,
+    request: &ValidatedRequest,
     signals: &mut Signals,
     quiet: bool,
 ) -> Result<T, CliError> {
-    let mut what = std::pin::pin!(what);
-    let mut line = Line::new(quiet);
+    let mut future = std::pin::pin!(future);
+    let mut line = StatusLine::new(quiet);
     let detail = if line.terminal {
         Detail::Brief
     } else {
         Detail::Full
     };
     let since = line.since;
-    let look_after = async |pause| {
-        tokio::time::sleep(pause).await;
-        backend.obstacles(ask, since.elapsed(), detail).await
+    let poll_after = async |delay| {
+        tokio::time::sleep(delay).await;
+        backend.explain_wait(request, since.elapsed(), detail).await
     };
-    let mut reading = std::pin::pin!(look_after(SILENT));
-    let mut draws = tokio::time::interval(DRAW_EVERY);
+    let mut reading = std::pin::pin!(poll_after(INITIAL_DELAY));
+    let mut draws = tokio::time::interval(REDRAW_INTERVAL);
     loop {
         tokio::select! {
             biased;
-            done = &mut what => return done,
-            signal = signals.end() => return Err(interrupted(signal, &format!(" for {ask}"))),
+            result = &mut future => return result,
+            signal = signals.next_terminating() => return Err(interrupted(signal, &format!(" for {request}"))),
             reason = &mut reading, if !quiet => {
-                line.say(&reason);
+                line.update(&reason);
                 // The reason is empty until connected.
-                reading.set(look_after(if reason.is_empty() { SILENT } else { LOOK_EVERY }));
+                reading.set(poll_after(if reason.is_empty() { INITIAL_DELAY } else { POLL_INTERVAL }));
             }
             _ = draws.tick(), if line.is_live() => line.draw(),
         }
@@ -64,15 +64,15 @@ pub(in crate::cli) async fn shown<T>(
 }
 
 /// Returns the error for a wait interrupted by `signal`.
-pub(in crate::cli) fn interrupted(signal: Signal, for_what: &str) -> CliError {
+pub(in crate::cli) fn interrupted(signal: Signal, context: &str) -> CliError {
     CliError::Killed {
         signal: signal as i32,
-        message: format!("interrupted by {signal} while waiting{for_what}; no slots are held"),
+        message: format!("interrupted by {signal} while waiting{context}; no slots are held"),
     }
 }
 
 /// The status line on stderr.
-struct Line {
+struct StatusLine {
     since: Instant,
     terminal: bool,
     reason: String,
@@ -80,7 +80,7 @@ struct Line {
     drawn: bool,
 }
 
-impl Line {
+impl StatusLine {
     fn new(quiet: bool) -> Self {
         Self {
             since: Instant::now(),
@@ -95,9 +95,9 @@ impl Line {
         self.terminal && !self.reason.is_empty()
     }
 
-    fn say(&mut self, reason: &str) {
+    fn update(&mut self, reason: &str) {
         if !self.terminal && reason != self.reason {
-            output::tell(reason);
+            output::print_stderr(reason);
         }
         reason.clone_into(&mut self.reason);
     }
@@ -106,13 +106,13 @@ impl Line {
         self.frame = self.frame.wrapping_add(1);
         let frame = FRAMES.get(self.frame % FRAMES.len()).unwrap_or(&' ');
         let seconds = self.since.elapsed().as_secs();
-        let text = output::in_place(&format!("{frame} {seconds}s {}", self.reason));
+        let text = output::fit_to_terminal(&format!("{frame} {seconds}s {}", self.reason));
         let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
         self.drawn = true;
     }
 }
 
-impl Drop for Line {
+impl Drop for StatusLine {
     fn drop(&mut self) {
         if self.drawn {
             let _ = write!(std::io::stderr(), "\r\x1b[2K");
@@ -122,9 +122,9 @@ impl Drop for Line {
 
 /// Returns the default holder description for a command: the host and program name, without
 /// arguments.
-pub(in crate::cli) fn purpose(words: &[std::ffi::OsString]) -> String {
-    let program = words.first().and_then(|it| Path::new(it).file_name());
-    ask::purpose(&program.unwrap_or_default().to_string_lossy())
+pub(in crate::cli) fn default_holder(command: &[std::ffi::OsString]) -> String {
+    let program = command.first().and_then(|it| Path::new(it).file_name());
+    ask::default_holder(&program.unwrap_or_default().to_string_lossy())
 }
 
 #[cfg(test)]
@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn the_description_of_a_command_has_no_arguments() {
-        let words = ["/usr/bin/psql", "postgres://u:secret@db"].map(Into::into);
-        let told = purpose(&words);
-        assert!(told.ends_with(": psql"), "{told}");
+        let command = ["/usr/bin/psql", "postgres://u:secret@db"].map(Into::into);
+        let description = default_holder(&command);
+        assert!(description.ends_with(": psql"), "{description}");
     }
 }

@@ -17,7 +17,7 @@ pub(in crate::cli) type Warn = fn(&str);
 
 /// Prints a warning to stderr.
 pub(in crate::cli) fn print(warning: &str) {
-    output::tell(format_args!("warning: {warning}"));
+    output::print_stderr(format_args!("warning: {warning}"));
 }
 
 /// Forwards the SDK's warning that the controller lowered the requested priority. The commands
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn only_the_priority_warning_of_the_sdk_is_forwarded() {
-        let (sender, shown) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let subscriber = subscriber(move |it| sender.send(it.to_owned()).unwrap());
         tracing::subscriber::with_default(subscriber, || {
             tracing::warn!(target: "sluice::client", priority = 10, allowed = 0, "lowered");
@@ -79,7 +79,7 @@ mod tests {
             tracing::debug!(target: "sluice::client", priority = 10, "created");
             tracing::warn!(target: "kube", priority = 10, "throttled");
         });
-        let shown: Vec<String> = shown.try_iter().collect();
-        assert_eq!(shown, ["--priority: lowered (priority=10, allowed=0)"]);
+        let receiver: Vec<String> = receiver.try_iter().collect();
+        assert_eq!(receiver, ["--priority: lowered (priority=10, allowed=0)"]);
     }
 }

@@ -13,32 +13,32 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::guardian::itself;
+use super::guardian::current_exe_command;
 use super::{descriptors, signals};
 use crate::cli::exit;
 
 /// Name of the hidden subcommand that runs a witness.
 pub(in crate::cli) const NAME: &str = "witness";
 /// Timeout for the witness to start.
-const BEGIN: Duration = Duration::from_secs(5);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a response. The witness may have been stopped along with its group.
-const ANSWER: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The guardian's handle to the witness process.
 #[derive(Debug)]
 pub(super) struct Witness {
     child: Child,
-    line: UnixStream,
+    socket: UnixStream,
     /// Number of outstanding responses.
-    owed: u32,
+    outstanding: u32,
 }
 
 impl Witness {
     /// Spawns a witness in this process's group. Returns once it is ready to record signals.
     pub(super) fn start() -> io::Result<Self> {
-        let (line, other) = UnixStream::pair()?;
+        let (socket, other) = UnixStream::pair()?;
         let output = other.try_clone()?;
-        let child = itself()
+        let child = current_exe_command()
             // Use a different name so that, like the command, the witness does not receive signals
             // sent to every process named `sluice`.
             .arg0("slots-witness")
@@ -48,30 +48,30 @@ impl Witness {
             .stdout(Stdio::from(OwnedFd::from(output)))
             .stderr(Stdio::null())
             .spawn()?;
-        line.set_read_timeout(Some(BEGIN))?;
+        socket.set_read_timeout(Some(STARTUP_TIMEOUT))?;
         let mut witness = Self {
             child,
-            line,
-            owed: 0,
+            socket,
+            outstanding: 0,
         };
-        witness.heard();
-        witness.line.set_read_timeout(Some(ANSWER))?;
+        witness.take_signals();
+        witness.socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         Ok(witness)
     }
 
     /// Returns the signals received since the last query. Empty if the witness has exited.
-    pub(super) fn heard(&mut self) -> Vec<Signal> {
-        let mut heard = 0;
-        if self.line.write_all(b"?").is_ok() {
-            self.owed = self.owed.saturating_add(1);
+    pub(super) fn take_signals(&mut self) -> Vec<Signal> {
+        let mut mask = 0;
+        if self.socket.write_all(b"?").is_ok() {
+            self.outstanding = self.outstanding.saturating_add(1);
         }
-        let mut answer = [0_u8; 8];
-        while self.owed > 0 && self.line.read_exact(&mut answer).is_ok() {
-            self.owed = self.owed.saturating_sub(1);
-            heard |= u64::from_le_bytes(answer);
+        let mut response = [0_u8; 8];
+        while self.outstanding > 0 && self.socket.read_exact(&mut response).is_ok() {
+            self.outstanding = self.outstanding.saturating_sub(1);
+            mask |= u64::from_le_bytes(response);
         }
         Signal::iterator()
-            .filter(|it| signals::is_in(heard, *it))
+            .filter(|it| signals::is_in(mask, *it))
             .collect()
     }
 
@@ -80,7 +80,7 @@ impl Witness {
     }
 
     /// Kills and reaps the witness.
-    pub(super) fn end(mut self) {
+    pub(super) fn kill(mut self) {
         // The witness may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -88,21 +88,21 @@ impl Witness {
 }
 
 /// Time allowed for the witness's signal thread to record a signal.
-const NOTES: Duration = Duration::from_millis(10);
+const RECORD_DELAY: Duration = Duration::from_millis(10);
 
 /// Runs the witness.
 pub(in crate::cli) fn run() -> u8 {
-    descriptors::let_go();
-    let Ok(heard) = signals::hear_all() else {
+    descriptors::close_inherited();
+    let Ok(mask) = signals::record_all() else {
         return exit::FAILED;
     };
-    let mut asked = [0_u8; 1];
-    while io::stdin().read_exact(&mut asked).is_ok() {
+    let mut query = [0_u8; 1];
+    while io::stdin().read_exact(&mut query).is_ok() {
         // The kernel has delivered the signal by now. Give the signal thread time to record it.
-        std::thread::sleep(NOTES);
-        let answer = heard.swap(0, Ordering::SeqCst).to_le_bytes();
+        std::thread::sleep(RECORD_DELAY);
+        let response = mask.swap(0, Ordering::SeqCst).to_le_bytes();
         let mut out = io::stdout().lock();
-        if out.write_all(&answer).and_then(|()| out.flush()).is_err() {
+        if out.write_all(&response).and_then(|()| out.flush()).is_err() {
             break;
         }
     }

@@ -14,7 +14,7 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// The first message to a guardian: the command to run and its deadlines.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct ChildOrder {
+pub(super) struct SpawnRequest {
     pub(super) deadlines: Deadlines,
     /// Name of the claim that the command runs under. Empty if there is no claim.
     pub(super) claim: String,
@@ -24,7 +24,7 @@ pub(super) struct ChildOrder {
 
 /// A message to a guardian that has received its [`SpawnRequest`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(in crate::cli) enum Word {
+pub(in crate::cli) enum ControlMessage {
     /// New deadlines after an acknowledged renewal.
     Until(Deadlines),
     /// The slots were lost, so the command must be terminated.
@@ -37,7 +37,7 @@ pub(in crate::cli) enum Word {
 
 /// An event about the command, sent by the guardian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Step {
+pub(super) enum ChildEvent {
     /// A process of the command was stopped by a signal.
     Stopped { signal: i32, process: i32 },
     /// The command exited with this code.
@@ -55,9 +55,9 @@ pub(super) enum Step {
     Overdue,
 }
 
-impl Step {
+impl ChildEvent {
     /// Returns the event for a command that could not be spawned, using shell exit codes.
-    pub(super) fn not_started(error: &std::io::Error) -> Self {
+    pub(super) fn spawn_failed(error: &std::io::Error) -> Self {
         Self::Exited(i32::from(match error.kind() {
             std::io::ErrorKind::NotFound => exit::NOT_FOUND,
             _ => exit::NOT_EXECUTABLE,
@@ -66,31 +66,31 @@ impl Step {
 }
 
 /// Encodes a message as one line.
-pub(in crate::cli) fn line(message: &impl Serialize) -> Vec<u8> {
+pub(in crate::cli) fn encode(message: &impl Serialize) -> Vec<u8> {
     // Serializing strings and numbers to JSON cannot fail.
-    let mut line = serde_json::to_vec(message).unwrap_or_default();
-    line.push(b'\n');
-    line
+    let mut bytes = serde_json::to_vec(message).unwrap_or_default();
+    bytes.push(b'\n');
+    bytes
 }
 
 /// Reads messages until EOF, skipping lines that cannot be parsed.
 pub(in crate::cli) fn messages<T: DeserializeOwned>(input: impl Read) -> impl Iterator<Item = T> {
     let mut input = BufReader::new(input);
     let lines = std::iter::from_fn(move || next_line(&mut input, LINE_BYTES_MAX));
-    lines.filter_map(|line| serde_json::from_slice(&line).ok())
+    lines.filter_map(|bytes| serde_json::from_slice(&bytes).ok())
 }
 
 /// Reads the next message. Returns `None` if it is truncated because the sender exited.
 pub(super) fn next<T: DeserializeOwned>(input: &mut impl BufRead) -> Option<T> {
-    let line = next_line(input, LINE_BYTES_MAX).filter(|it| it.ends_with(b"\n"))?;
-    serde_json::from_slice(&line).ok()
+    let bytes = next_line(input, LINE_BYTES_MAX).filter(|it| it.ends_with(b"\n"))?;
+    serde_json::from_slice(&bytes).ok()
 }
 
 /// Reads the next line. A line longer than `bytes_max` is returned in several chunks.
 fn next_line(input: &mut impl BufRead, bytes_max: u64) -> Option<Vec<u8>> {
-    let mut line = Vec::new();
-    let read = input.take(bytes_max).read_until(b'\n', &mut line);
-    matches!(read, Ok(bytes) if bytes > 0).then_some(line)
+    let mut buffer = Vec::new();
+    let read = input.take(bytes_max).read_until(b'\n', &mut buffer);
+    matches!(read, Ok(bytes) if bytes > 0).then_some(buffer)
 }
 
 #[cfg(test)]
@@ -105,50 +105,50 @@ mod tests {
 
     #[test]
     fn messages_are_read_as_they_were_sent() {
-        let words = [
-            Word::Until(DEADLINES),
-            Word::Signal(15),
-            Word::Lost,
-            Word::Done,
+        let controls = [
+            ControlMessage::Until(DEADLINES),
+            ControlMessage::Signal(15),
+            ControlMessage::Lost,
+            ControlMessage::Done,
         ];
-        let stopped = Step::Stopped {
+        let stopped = ChildEvent::Stopped {
             signal: 20,
             process: 7,
         };
-        let steps = [
+        let events = [
             stopped,
-            Step::Exited(3),
-            Step::Killed(9),
-            Step::BeyondReach(7),
-            Step::Unheard(15),
-            Step::Survivor(7),
-            Step::Overdue,
+            ChildEvent::Exited(3),
+            ChildEvent::Killed(9),
+            ChildEvent::BeyondReach(7),
+            ChildEvent::Unheard(15),
+            ChildEvent::Survivor(7),
+            ChildEvent::Overdue,
         ];
         let sent = [
-            words.map(|it| line(&it)).concat(),
+            controls.map(|it| encode(&it)).concat(),
             b"nonsense\n\n\"Until\"\n".to_vec(),
-            steps.map(|it| line(&it)).concat(),
+            events.map(|it| encode(&it)).concat(),
         ];
         let sent = sent.concat();
-        assert!(messages::<Word>(sent.as_slice()).eq(words));
-        assert!(messages::<Step>(sent.as_slice()).eq(steps));
+        assert!(messages::<ControlMessage>(sent.as_slice()).eq(controls));
+        assert!(messages::<ChildEvent>(sent.as_slice()).eq(events));
     }
 
     #[test]
     fn an_order_is_read_as_a_whole_or_not_at_all() {
-        let order = ChildOrder {
+        let request = SpawnRequest {
             deadlines: DEADLINES,
             claim: "c".to_owned(),
             command: ["sh", "", "-c", "a\nb"].map(OsString::from).to_vec(),
         };
-        let sent = line(&order);
-        let all = [sent.clone(), line(&Word::Done)].concat();
+        let sent = encode(&request);
+        let all = [sent.clone(), encode(&ControlMessage::Done)].concat();
         let mut input = all.as_slice();
-        assert_eq!(next(&mut input), Some(order));
-        assert_eq!(next(&mut input), Some(Word::Done));
+        assert_eq!(next(&mut input), Some(request));
+        assert_eq!(next(&mut input), Some(ControlMessage::Done));
         for end in 0..sent.len() {
             assert_eq!(
-                next::<ChildOrder>(&mut sent.get(..end).unwrap()),
+                next::<SpawnRequest>(&mut sent.get(..end).unwrap()),
                 None,
                 "{end}"
             );

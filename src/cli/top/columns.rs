@@ -7,9 +7,9 @@ const BAR_WIDTHS: [u16; 2] = [20, 8];
 const WIDE: u16 = 110;
 
 /// Returns the bar width for a terminal width.
-pub(super) fn bar_width(room: u16) -> u16 {
+pub(super) fn bar_width(available: u16) -> u16 {
     let [wide, narrow] = BAR_WIDTHS;
-    if room < WIDE { narrow } else { wide }
+    if available < WIDE { narrow } else { wide }
 }
 
 /// Renders a usage bar. A lock has no slots, so its bar is either full or empty.
@@ -28,7 +28,7 @@ pub(super) fn bar(in_use: u64, slots: Option<u64>, width: u16) -> String {
 pub(super) fn widths<'a>(
     headings: &[&str],
     rows: impl Iterator<Item = &'a [String]>,
-    room: u16,
+    available: u16,
 ) -> Vec<u16> {
     let length = |text: &str| u16::try_from(text.chars().count()).unwrap_or(u16::MAX);
     let mut widths: Vec<u16> = headings.iter().map(|it| length(it)).collect();
@@ -39,8 +39,8 @@ pub(super) fn widths<'a>(
     }
     // Columns are separated by one space.
     let gaps = u16::try_from(widths.len()).unwrap_or(0).saturating_sub(1);
-    let room = usize::from(room.saturating_sub(gaps));
-    while widths.iter().copied().map(usize::from).sum::<usize>() > room {
+    let available = usize::from(available.saturating_sub(gaps));
+    while widths.iter().copied().map(usize::from).sum::<usize>() > available {
         let Some(widest) = widths.iter_mut().max().filter(|it| **it > 0) else {
             break;
         };
@@ -51,14 +51,14 @@ pub(super) fn widths<'a>(
 
 /// Truncates `text` to `width`. Messages lose their end; names lose their middle, because pod names
 /// differ in their suffix.
-pub(super) fn shortened(text: &str, width: u16) -> String {
+pub(super) fn truncate(text: &str, width: u16) -> String {
     let (length, width) = (text.chars().count(), usize::from(width));
     if length <= width {
         return text.to_owned();
     }
-    let kept = width.saturating_sub(1);
-    let tail = if text.contains(' ') { 0 } else { kept / 2 };
-    let head = text.chars().take(kept.saturating_sub(tail));
+    let visible = width.saturating_sub(1);
+    let tail = if text.contains(' ') { 0 } else { visible / 2 };
+    let head = text.chars().take(visible.saturating_sub(tail));
     let tail = text.chars().skip(length.saturating_sub(tail));
     head.chain(['…']).chain(tail).collect()
 }
@@ -77,10 +77,10 @@ mod tests {
         );
         let narrow = widths(&["NAMESPACE", "KEY", "SLOTS"], rows(), 34);
         assert_eq!(narrow, [13, 13, 6]);
-        assert_eq!(shortened(&row[0], narrow[0]), "paymen…europe");
-        assert_eq!(shortened(&row[1], narrow[1]), "render…-x7k2p");
-        assert_eq!(shortened(&row[2], narrow[2]), "100000");
-        assert_eq!(shortened("No controller has seen it", 9), "No contr…");
+        assert_eq!(truncate(&row[0], narrow[0]), "paymen…europe");
+        assert_eq!(truncate(&row[1], narrow[1]), "render…-x7k2p");
+        assert_eq!(truncate(&row[2], narrow[2]), "100000");
+        assert_eq!(truncate("No controller has seen it", 9), "No contr…");
     }
 
     #[test]

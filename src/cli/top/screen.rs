@@ -8,21 +8,21 @@ use ratatui::text::Line as Text;
 use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 
 use super::columns;
-use crate::cli::live::lines::Line;
+use crate::cli::live::lines::LiveLimitRow;
 use crate::cli::live::request_row::RequestRow;
-use crate::cli::live::views::{Subject, View};
-use crate::cli::look::explain::Answer;
+use crate::cli::live::views::{Route, View};
+use crate::cli::look::explain::Explanation;
 use crate::cli::look::words::{self, Time};
 use crate::cli::table::printable;
 use crate::ledger::Micros;
 
 /// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
-const TROUBLES_MAX: usize = 3;
+const PROBLEMS_MAX: usize = 3;
 
 /// The number of columns that word wrapping may leave unused at the end of a line.
 const WORD_WIDTH: usize = 12;
 
-const LIMITS: [&str; 8] = [
+const LIMIT_COLUMNS: [&str; 8] = [
     "NAMESPACE",
     "KEY",
     "",
@@ -33,16 +33,16 @@ const LIMITS: [&str; 8] = [
     "STATE",
 ];
 
-const PEOPLE: [&str; 7] = ["PLACE", "NAMESPACE", "NAME", "OWNER", "SLOTS", "SINCE", ""];
+const REQUEST_COLUMNS: [&str; 7] = ["PLACE", "NAMESPACE", "NAME", "OWNER", "SLOTS", "SINCE", ""];
 
 /// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Key {
+pub(super) enum KeyAction {
     /// Exit `sluice top`.
-    Ends,
+    Quit,
     /// Rebuild the view.
-    Changes,
-    Nothing,
+    Refresh,
+    Ignore,
 }
 
 /// The state of the screen.
@@ -50,15 +50,15 @@ pub(super) enum Key {
 pub(super) struct Screen {
     namespace: Option<String>,
     /// The navigation stack. Escape pops the last entry.
-    path: Vec<Subject>,
+    history: Vec<Route>,
     /// The search query, while it is being typed.
-    typed: Option<String>,
+    query: Option<String>,
     view: Option<View>,
     now: Micros,
     /// Reasons why nothing is being granted, displayed at the top.
     warnings: Vec<String>,
     notes: Vec<String>,
-    chosen: usize,
+    selected: usize,
 }
 
 impl Screen {
@@ -74,12 +74,12 @@ impl Screen {
     }
 
     /// Returns the current route.
-    pub(super) fn asked(&self) -> &Subject {
-        self.path.last().unwrap_or(&Subject::All)
+    pub(super) fn route(&self) -> &Route {
+        self.history.last().unwrap_or(&Route::All)
     }
 
     /// Replaces the displayed view.
-    pub(super) fn show(
+    pub(super) fn set_view(
         &mut self,
         view: View,
         now: Micros,
@@ -90,48 +90,50 @@ impl Screen {
         self.now = now;
         self.warnings = warnings;
         self.notes = notes.to_vec();
-        self.chosen = self.chosen.min(self.places().len().saturating_sub(1));
+        self.selected = self.selected.min(self.row_routes().len().saturating_sub(1));
     }
 
-    pub(super) fn press(&mut self, key: KeyEvent) -> Key {
+    pub(super) fn press(&mut self, key: KeyEvent) -> KeyAction {
         if key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL) {
-            return Key::Ends;
+            return KeyAction::Quit;
         }
-        if self.typed.is_some() {
-            return self.type_in(key.code);
+        if self.query.is_some() {
+            return self.on_search_key(key.code);
         }
         match key.code {
-            KeyCode::Char('q') => return Key::Ends,
-            KeyCode::Esc if self.path.is_empty() => return Key::Ends,
+            KeyCode::Char('q') => return KeyAction::Quit,
+            KeyCode::Esc if self.history.is_empty() => return KeyAction::Quit,
             KeyCode::Esc | KeyCode::Backspace | KeyCode::Left => {
-                self.chosen = 0;
-                if self.path.pop().is_none() {
-                    return Key::Nothing;
+                self.selected = 0;
+                if self.history.pop().is_none() {
+                    return KeyAction::Ignore;
                 }
             }
-            KeyCode::Enter | KeyCode::Right => match self.places().into_iter().nth(self.chosen) {
-                Some(place) => self.open(place),
-                None => return Key::Nothing,
-            },
-            KeyCode::Char('/') => self.typed = Some(String::new()),
-            KeyCode::Down | KeyCode::Char('j') => {
-                let last = self.places().len().saturating_sub(1);
-                self.chosen = self.chosen.saturating_add(1).min(last);
+            KeyCode::Enter | KeyCode::Right => {
+                match self.row_routes().into_iter().nth(self.selected) {
+                    Some(route) => self.open(route),
+                    None => return KeyAction::Ignore,
+                }
             }
-            KeyCode::Up | KeyCode::Char('k') => self.chosen = self.chosen.saturating_sub(1),
+            KeyCode::Char('/') => self.query = Some(String::new()),
+            KeyCode::Down | KeyCode::Char('j') => {
+                let last = self.row_routes().len().saturating_sub(1);
+                self.selected = self.selected.saturating_add(1).min(last);
+            }
+            KeyCode::Up | KeyCode::Char('k') => self.selected = self.selected.saturating_sub(1),
             _ => {}
         }
-        Key::Changes
+        KeyAction::Refresh
     }
 
     /// Handles a key in search mode, updating the results incrementally.
-    fn type_in(&mut self, key: KeyCode) -> Key {
-        let mut text = self.typed.take().unwrap_or_default();
-        if matches!(self.asked(), Subject::Found(_)) {
-            self.path.pop();
+    fn on_search_key(&mut self, key: KeyCode) -> KeyAction {
+        let mut text = self.query.take().unwrap_or_default();
+        if matches!(self.route(), Route::Search(_)) {
+            self.history.pop();
         }
         match key {
-            KeyCode::Esc => return Key::Changes,
+            KeyCode::Esc => return KeyAction::Refresh,
             KeyCode::Char(character) => text.push(character),
             KeyCode::Backspace => {
                 text.pop();
@@ -139,21 +141,21 @@ impl Screen {
             _ => {}
         }
         if !text.is_empty() {
-            self.open(Subject::Found(text.clone()));
+            self.open(Route::Search(text.clone()));
         }
         if key != KeyCode::Enter {
-            self.typed = Some(text);
+            self.query = Some(text);
         }
-        Key::Changes
+        KeyAction::Refresh
     }
 
-    fn open(&mut self, place: Subject) {
-        self.chosen = 0;
-        self.path.push(place);
+    fn open(&mut self, route: Route) {
+        self.selected = 0;
+        self.history.push(route);
     }
 
     /// Returns the route that each row opens, in row order.
-    fn places(&self) -> Vec<Subject> {
+    fn row_routes(&self) -> Vec<Route> {
         match &self.view {
             Some(View::All(all)) => all.limits.iter().filter_map(limit).collect(),
             Some(View::Found(found)) => {
@@ -177,33 +179,34 @@ impl Screen {
             .wrap(Wrap { trim: true });
         let width = frame.area().width;
         let lines: usize = self.warnings.iter().map(|it| lines(it, width)).sum();
-        let troubles = self.troubles();
+        let problems = self.problems();
         let heights = [
             Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
             Constraint::Length(1),
-            Constraint::Length(u16::try_from(troubles.len()).unwrap_or(0)),
+            Constraint::Length(u16::try_from(problems.len()).unwrap_or(0)),
             Constraint::Min(1),
             Constraint::Length(1),
         ];
-        let [first, head, needs, body, foot] = Layout::vertical(heights).areas(frame.area());
+        let [first, head, problem_area, body, foot] = Layout::vertical(heights).areas(frame.area());
         let bold = Style::new().add_modifier(Modifier::BOLD);
         frame.render_widget(warnings, first);
         frame.render_widget(Text::styled(self.title(), bold), head);
         let red = Style::new().fg(Color::Red);
-        frame.render_widget(Paragraph::new(troubles.join("\n")).style(red), needs);
+        frame.render_widget(Paragraph::new(problems.join("\n")).style(red), problem_area);
         let mut state = TableState::new();
         match &self.view {
-            Some(View::Why(why)) => {
-                let text = Paragraph::new(answer(&why.answer)).wrap(Wrap { trim: false });
+            Some(View::Why(detail)) => {
+                let text =
+                    Paragraph::new(format_explanation(&detail.answer)).wrap(Wrap { trim: false });
                 frame.render_widget(text, body);
             }
             Some(View::All(_) | View::Found(_) | View::Limit(_)) => {
-                state.select(Some(self.chosen));
+                state.select(Some(self.selected));
                 frame.render_stateful_widget(self.table(body.width), body, &mut state);
             }
             Some(View::Gone { .. }) | None => {}
         }
-        let (text, style) = match (&self.typed, self.notes.first()) {
+        let (text, style) = match (&self.query, self.notes.first()) {
             (Some(text), _) => (format!("search: {text}_"), Style::new()),
             (None, Some(note)) => (printable(note), Style::new().fg(Color::Yellow)),
             (None, None) => (
@@ -215,18 +218,18 @@ impl Screen {
     }
 
     /// Returns one line per problem that needs user action.
-    fn troubles(&self) -> Vec<String> {
+    fn problems(&self) -> Vec<String> {
         let Some(View::All(all)) = &self.view else {
             return Vec::new();
         };
-        let lines = all.trouble.iter().take(TROUBLES_MAX);
+        let lines = all.trouble.iter().take(PROBLEMS_MAX);
         let lines = lines.map(|it| printable(&format!("{}: {}", it.who, it.message)));
         lines.collect()
     }
 
     fn title(&self) -> String {
         let at = words::time(self.now);
-        let place = match &self.namespace {
+        let scope = match &self.namespace {
             Some(namespace) => format!("namespace {namespace}"),
             None => "all namespaces".to_owned(),
         };
@@ -235,7 +238,7 @@ impl Screen {
             Some(View::All(all)) => {
                 let count = all.limits.len().saturating_add(all.more);
                 format!(
-                    "{place}: {}, {} waiting  {at}",
+                    "{scope}: {}, {} waiting  {at}",
                     words::limits_and_locks(count),
                     all.waiting
                 )
@@ -256,10 +259,10 @@ impl Screen {
                     line.blocked
                 )
             }
-            Some(View::Why(why)) => why.headline(),
+            Some(View::Why(detail)) => detail.headline(),
             Some(View::Found(found)) => {
                 let count = found.limits.len().saturating_add(found.requests.len());
-                format!("{place}: {count} found")
+                format!("{scope}: {count} found")
             }
             Some(View::Gone { message }) => printable(message),
         }
@@ -269,11 +272,17 @@ impl Screen {
         let bar = columns::bar_width(room);
         let (headings, rows): (&[&str], Vec<(Vec<String>, Style)>) = match &self.view {
             Some(View::Limit(limit)) => {
-                let holders = limit.holders.iter().map(|it| self.person("holds", it));
-                let place = |it: &RequestRow| it.place.clone().unwrap_or_else(|| "-".to_owned());
-                let queue = limit.queue.iter().map(|it| self.person(&place(it), it));
+                let holders = limit
+                    .holders
+                    .iter()
+                    .map(|it| self.request_cells("holds", it));
+                let position = |it: &RequestRow| it.place.clone().unwrap_or_else(|| "-".to_owned());
+                let queue = limit
+                    .queue
+                    .iter()
+                    .map(|it| self.request_cells(&position(it), it));
                 let people = holders.chain(queue).map(|it| (Vec::from(it), Style::new()));
-                (&PEOPLE, people.collect())
+                (&REQUEST_COLUMNS, people.collect())
             }
             Some(View::Found(found)) => {
                 let limits = found.limits.iter().map(|it| self.limit_cells(it, bar));
@@ -281,12 +290,12 @@ impl Screen {
                 let rows = limits
                     .chain(requests)
                     .map(|it| (Vec::from(it), Style::new()));
-                (&LIMITS, rows.collect())
+                (&LIMIT_COLUMNS, rows.collect())
             }
             Some(View::All(all)) => {
                 let limits = all.limits.iter();
                 let rows = limits.map(|it| (Vec::from(self.limit_cells(it, bar)), color(it)));
-                (&LIMITS, rows.collect())
+                (&LIMIT_COLUMNS, rows.collect())
             }
             Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
         };
@@ -294,7 +303,7 @@ impl Screen {
         let widths = columns::widths(headings, texts, room);
         let rows = rows.into_iter().map(|(cells, style)| {
             let cells = cells.iter().zip(&widths);
-            let cells = cells.map(|(text, width)| columns::shortened(text, *width));
+            let cells = cells.map(|(text, width)| columns::truncate(text, *width));
             Row::new(cells.collect::<Vec<_>>()).style(style)
         });
         Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
@@ -302,7 +311,7 @@ impl Screen {
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
     }
 
-    fn limit_cells(&self, it: &Line, bar: u16) -> [String; 8] {
+    fn limit_cells(&self, it: &LiveLimitRow, bar: u16) -> [String; 8] {
         [
             it.namespace.clone(),
             words::short(it.kind, &it.key),
@@ -334,22 +343,22 @@ impl Screen {
     }
 
     /// Formats a holder, or a waiting request with its queue position.
-    fn person(&self, place: &str, it: &RequestRow) -> [String; 7] {
+    fn request_cells(&self, position: &str, it: &RequestRow) -> [String; 7] {
         let owner = it.owner.as_deref().unwrap_or_default();
-        let who = match it.count {
+        let name = match it.count {
             1 => it.short(),
             count => format!("{} and {} more", it.short(), count.saturating_sub(1)),
         };
         let slots = it.slots.map(|it| it.to_string());
-        let more = it.message.as_ref().or(it.note.as_ref());
+        let detail = it.message.as_ref().or(it.note.as_ref());
         [
-            place.to_owned(),
+            position.to_owned(),
             it.namespace.clone(),
-            who,
+            name,
             printable(owner),
             slots.or_else(|| it.mode.clone()).unwrap_or_default(),
             self.age(Some(it.since)),
-            more.map(|it| printable(it)).unwrap_or_default(),
+            detail.map(|it| printable(it)).unwrap_or_default(),
         ]
     }
 
@@ -367,31 +376,31 @@ fn lines(text: &str, width: u16) -> usize {
     text.chars().count().div_ceil(width)
 }
 
-fn answer(why: &Answer) -> String {
-    let command = why.command.as_ref();
+fn format_explanation(detail: &Explanation) -> String {
+    let command = detail.command.as_ref();
     let remedy = command.map(|it| format!("\nsuggested fix: {it}\n"));
     format!(
         "{}\n\n{}\n{}",
-        why.reason,
-        printable(&why.message),
+        detail.reason,
+        printable(&detail.message),
         remedy.unwrap_or_default()
     )
 }
 
-fn limit(line: &Line) -> Option<Subject> {
-    Subject::one(line.kind, &line.namespace, &line.key)
+fn limit(line: &LiveLimitRow) -> Option<Route> {
+    Route::object(line.kind, &line.namespace, &line.key)
 }
 
-fn request(person: &RequestRow) -> Option<Subject> {
-    Subject::one(person.kind, &person.namespace, &person.name)
+fn request(row: &RequestRow) -> Option<Route> {
+    Route::object(row.kind, &row.namespace, &row.name)
 }
 
-fn slots(line: &Line) -> String {
+fn slots(line: &LiveLimitRow) -> String {
     line.slots
         .map_or_else(|| "-".to_owned(), |it| it.to_string())
 }
 
-fn color(line: &Line) -> Style {
+fn color(line: &LiveLimitRow) -> Style {
     match line.tone {
         "bad" => Style::new().fg(Color::Red),
         "notable" => Style::new().fg(Color::Yellow),

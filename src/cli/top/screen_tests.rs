@@ -5,11 +5,11 @@ use ratatui::backend::TestBackend;
 use serde_json::json;
 
 use super::*;
-use crate::cli::live::picture::Picture;
+use crate::cli::live::picture::LiveSnapshot;
 use crate::cli::live::views::view;
 use crate::cli::samples;
 
-fn picture() -> Picture {
+fn snapshot() -> LiveSnapshot {
     let limits = [
         samples::limit("gpu", json!({"slots": 4}), &[("a", 2), ("b", 2)]),
         samples::limit("db", json!({"slots": 3, "mode": "Paused"}), &[("c", 1)]),
@@ -20,18 +20,18 @@ fn picture() -> Picture {
         samples::waiting("first", 1, slots("gpu")),
         samples::waiting("second", 2, slots("gpu")),
     ];
-    samples::picture(&limits, &pods)
+    samples::live_snapshot(&limits, &pods)
 }
 
 /// Presses a key, and then updates the screen as `sluice top` does.
-fn press(screen: &mut Screen, picture: &Picture, key: KeyCode) -> Key {
-    let done = screen.press(key.into());
-    let shown = view(picture, screen.asked(), screen.namespace());
-    screen.show(shown, picture.snapshot.now, picture.warnings(None), &[]);
-    done
+fn press(screen: &mut Screen, snapshot: &LiveSnapshot, key: KeyCode) -> KeyAction {
+    let action = screen.press(key.into());
+    let current = view(snapshot, screen.route(), screen.namespace());
+    screen.set_view(current, snapshot.cluster.now, snapshot.warnings(None), &[]);
+    action
 }
 
-fn drawn(screen: &Screen) -> Vec<String> {
+fn render(screen: &Screen) -> Vec<String> {
     let mut terminal = Terminal::new(TestBackend::new(100, 8)).unwrap();
     terminal.draw(|frame| screen.draw(frame)).unwrap();
     let buffer = terminal.backend().buffer();
@@ -49,11 +49,11 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn limits_with_a_queue_come_first() {
-    let picture = picture();
+    let snapshot = snapshot();
     let mut screen = Screen::new(Some("team".to_owned()));
-    assert_eq!(drawn(&screen)[0], "loading…");
-    press(&mut screen, &picture, KeyCode::Null);
-    let lines = drawn(&screen);
+    assert_eq!(render(&screen)[0], "loading…");
+    press(&mut screen, &snapshot, KeyCode::Null);
+    let lines = render(&screen);
     assert_eq!(
         lines[0],
         "namespace team: 3 limits and locks, 2 waiting  2026-11-21T10:10:00Z"
@@ -73,11 +73,11 @@ fn limits_with_a_queue_come_first() {
 
 #[test]
 fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
-    let picture = picture();
+    let snapshot = snapshot();
     let mut screen = Screen::new(None);
-    press(&mut screen, &picture, KeyCode::Null);
-    press(&mut screen, &picture, KeyCode::Enter);
-    let lines = drawn(&screen);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render(&screen);
     assert!(
         lines[0].starts_with("limit team/gpu: 4 in use of 4, 2 waiting"),
         "{lines:#?}"
@@ -85,40 +85,43 @@ fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
     assert_eq!(words(&lines[2])[..3], ["holds", "team", "a"]);
     assert_eq!(words(&lines[4])[..3], ["1", "team", "first"]);
     for _ in 0..9 {
-        press(&mut screen, &picture, KeyCode::Down);
+        press(&mut screen, &snapshot, KeyCode::Down);
     }
-    press(&mut screen, &picture, KeyCode::Enter);
-    let lines = drawn(&screen);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render(&screen);
     assert_eq!(lines[0], "Pod team/second has been waiting for 8m");
     assert_eq!(lines[1], "WaitingForSlots");
     for _ in 0..2 {
-        assert_eq!(press(&mut screen, &picture, KeyCode::Esc), Key::Changes);
+        assert_eq!(
+            press(&mut screen, &snapshot, KeyCode::Esc),
+            KeyAction::Refresh
+        );
     }
-    assert!(drawn(&screen)[0].starts_with("all namespaces"));
-    assert_eq!(press(&mut screen, &picture, KeyCode::Esc), Key::Ends);
+    assert!(render(&screen)[0].starts_with("all namespaces"));
+    assert_eq!(press(&mut screen, &snapshot, KeyCode::Esc), KeyAction::Quit);
 }
 
 #[test]
 fn a_search_shows_what_it_finds_while_it_is_typed() {
-    let picture = picture();
+    let snapshot = snapshot();
     let mut screen = Screen::new(None);
-    press(&mut screen, &picture, KeyCode::Null);
-    press(&mut screen, &picture, KeyCode::Char('/'));
+    press(&mut screen, &snapshot, KeyCode::Null);
+    press(&mut screen, &snapshot, KeyCode::Char('/'));
     // The query contains `q`, which would quit outside search mode.
     for letter in "seqx".chars() {
-        press(&mut screen, &picture, KeyCode::Char(letter));
+        press(&mut screen, &snapshot, KeyCode::Char(letter));
     }
-    assert!(drawn(&screen)[0].ends_with("0 found"));
+    assert!(render(&screen)[0].ends_with("0 found"));
     for _ in 0..2 {
-        press(&mut screen, &picture, KeyCode::Backspace);
+        press(&mut screen, &snapshot, KeyCode::Backspace);
     }
-    let lines = drawn(&screen);
+    let lines = render(&screen);
     assert!(lines[0].ends_with("1 found"), "{lines:#?}");
     assert!(lines[2].contains("pod second"), "{lines:#?}");
     assert_eq!(lines[7], "search: se_");
-    press(&mut screen, &picture, KeyCode::Enter);
-    press(&mut screen, &picture, KeyCode::Enter);
-    assert!(drawn(&screen)[0].starts_with("Pod team/second"));
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    assert!(render(&screen)[0].starts_with("Pod team/second"));
     let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-    assert_eq!(screen.press(interrupt), Key::Ends);
+    assert_eq!(screen.press(interrupt), KeyAction::Quit);
 }

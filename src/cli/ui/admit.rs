@@ -35,7 +35,7 @@ pub(super) const HEADERS: [(&str, &str); 6] = [
 
 /// Authorizes a request. Returns the static file to serve, `None` for an authorized data request,
 /// or the status code to reject it with.
-pub(super) fn admit(
+pub(super) fn authorize(
     method: &Method,
     path: &str,
     headers: &HeaderMap,
@@ -64,22 +64,22 @@ pub(super) fn admit(
     if !path.starts_with("/view/") {
         return Err(StatusCode::NOT_FOUND);
     }
-    let given = text(AUTHORIZATION)
+    let presented = text(AUTHORIZATION)
         .strip_prefix("Bearer ")
         .unwrap_or_default();
-    match is_same(given, token) {
+    match constant_time_eq(presented, token) {
         true => Ok(None),
         false => Err(StatusCode::UNAUTHORIZED),
     }
 }
 
 /// Compares two strings in constant time.
-fn is_same(given: &str, token: &str) -> bool {
-    let differing = given
+fn constant_time_eq(presented: &str, token: &str) -> bool {
+    let differing = presented
         .bytes()
         .zip(token.bytes())
         .fold(0, |sum, (left, right)| sum | (left ^ right));
-    given.len() == token.len() && differing == 0
+    presented.len() == token.len() && differing == 0
 }
 
 #[cfg(test)]
@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn data_is_sent_only_to_this_machine_and_only_for_the_token() {
-        let asks = |method: &Method, path: &str, host: &str, authorization: &str| {
-            admit(method, path, &headers(host, authorization), "t0ken").map(|it| it.is_some())
+        let request = |method: &Method, path: &str, host: &str, authorization: &str| {
+            authorize(method, path, &headers(host, authorization), "t0ken").map(|it| it.is_some())
         };
         let get = &Method::GET;
         for host in [
@@ -106,9 +106,9 @@ mod tests {
             "localhost",
             "[::1]",
         ] {
-            assert_eq!(asks(get, "/", host, ""), Ok(true), "{host}");
+            assert_eq!(request(get, "/", host, ""), Ok(true), "{host}");
             assert_eq!(
-                asks(get, "/view/", host, "Bearer t0ken"),
+                request(get, "/view/", host, "Bearer t0ken"),
                 Ok(false),
                 "{host}"
             );
@@ -122,11 +122,11 @@ mod tests {
             "127.0.0.2",
         ] {
             assert_eq!(
-                asks(get, "/", host, ""),
+                request(get, "/", host, ""),
                 Err(StatusCode::FORBIDDEN),
                 "{host}"
             );
-            let data = asks(get, "/view/", host, "Bearer t0ken");
+            let data = request(get, "/view/", host, "Bearer t0ken");
             assert_eq!(data, Err(StatusCode::FORBIDDEN), "{host}");
         }
         for wrong in [
@@ -138,16 +138,19 @@ mod tests {
             "Bearer t0ken1",
             "Bearer t0ke",
         ] {
-            let data = asks(get, "/view/", "localhost", wrong);
+            let data = request(get, "/view/", "localhost", wrong);
             assert_eq!(data, Err(StatusCode::UNAUTHORIZED), "{wrong}");
         }
-        let posted = asks(&Method::POST, "/view/", "localhost", "Bearer t0ken");
+        let posted = request(&Method::POST, "/view/", "localhost", "Bearer t0ken");
         assert_eq!(posted, Err(StatusCode::METHOD_NOT_ALLOWED));
-        let elsewhere = asks(get, "/page", "localhost", "Bearer t0ken");
+        let elsewhere = request(get, "/page", "localhost", "Bearer t0ken");
         assert_eq!(elsewhere, Err(StatusCode::NOT_FOUND));
         // A request with two `Host` headers is rejected.
         let mut two = headers("localhost", "Bearer t0ken");
         two.append(HOST, "evil.example".parse().unwrap());
-        assert_eq!(admit(get, "/", &two, "t0ken"), Err(StatusCode::FORBIDDEN));
+        assert_eq!(
+            authorize(get, "/", &two, "t0ken"),
+            Err(StatusCode::FORBIDDEN)
+        );
     }
 }

@@ -2,10 +2,10 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::cli::live::views::Subject;
+use crate::cli::live::views::Route;
 
 /// The maximum length of a search query, in characters.
-const FIND_MAX: usize = 200;
+const QUERY_CHARS_MAX: usize = 200;
 
 /// The static files, as (path, content type, body). They contain no cluster data.
 const FILES: [(&str, &str, &str); 4] = [
@@ -36,19 +36,19 @@ pub(super) fn file(path: &str) -> Option<(&'static str, &'static str)> {
 /// Parses a view path: `/view/`, `/view/limit/NAMESPACE/KEY`, `/view/lock/…`,
 /// `/view/pod/NAMESPACE/NAME`, `/view/claim/…`, `/view/job/…`, or `/view/find/TEXT` to search by
 /// name.
-pub(super) fn asked(path: &str) -> Option<Subject> {
+pub(super) fn parse_route(path: &str) -> Option<Route> {
     let path = percent_decode_str(path.strip_prefix("/view/")?);
     let path = path.decode_utf8().ok()?;
     if path.is_empty() {
-        return Some(Subject::All);
+        return Some(Route::All);
     }
-    let (kind, place) = path.split_once('/')?;
+    let (kind, rest) = path.split_once('/')?;
     if kind == "find" {
-        let text = place.trim().chars().take(FIND_MAX).collect();
-        return Some(Subject::Found(text));
+        let text = rest.trim().chars().take(QUERY_CHARS_MAX).collect();
+        return Some(Route::Search(text));
     }
-    let (namespace, name) = place.split_once('/')?;
-    Subject::one(kind, namespace, name)
+    let (namespace, name) = rest.split_once('/')?;
+    Route::object(kind, namespace, name)
 }
 
 #[cfg(test)]
@@ -75,24 +75,24 @@ mod tests {
 
     #[test]
     fn paths_say_what_is_shown() {
-        assert_eq!(asked("/view/"), Some(Subject::All));
+        assert_eq!(parse_route("/view/"), Some(Route::All));
         assert_eq!(
-            asked("/view/find/%20job%2Fx%C3%BC "),
-            Some(Subject::Found("job/xü".to_owned()))
+            parse_route("/view/find/%20job%2Fx%C3%BC "),
+            Some(Route::Search("job/xü".to_owned()))
         );
         let key = LimitKey::new(LimitKind::Limit, "ci".into(), "build--w1".into());
-        let limit = Some(Subject::Limit(key));
-        assert_eq!(asked("/view/limit/ci/build:w1"), limit);
-        assert_eq!(asked("/view/limit/ci/build%3Aw1"), limit);
-        let claim = Subject::Request(HolderKind::Claim, "a".into(), "b".into());
-        assert_eq!(asked("/view/claim/a/b"), Some(claim));
-        for nothing in [
+        let limit = Some(Route::Limit(key));
+        assert_eq!(parse_route("/view/limit/ci/build:w1"), limit);
+        assert_eq!(parse_route("/view/limit/ci/build%3Aw1"), limit);
+        let claim = Route::Request(HolderKind::Claim, "a".into(), "b".into());
+        assert_eq!(parse_route("/view/claim/a/b"), Some(claim));
+        for invalid in [
             "/view/limit",
             "/view/limit/a",
             "/view/node/a/b",
             "/view/%ff",
         ] {
-            assert_eq!(asked(nothing), None, "{nothing}");
+            assert_eq!(parse_route(invalid), None, "{invalid}");
         }
     }
 }

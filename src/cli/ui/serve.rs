@@ -18,11 +18,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::admit::{HEADERS, admit};
-use super::paths::asked;
-use crate::cli::live::closer::Closer;
-use crate::cli::live::picture::{Fault, Picture, Pictures};
-use crate::cli::live::views::{Subject, View, commands, view};
+use super::admit::{HEADERS, authorize};
+use super::paths::parse_route;
+use crate::cli::live::closer::DetailLoader;
+use crate::cli::live::picture::{LiveSnapshot, SnapshotPublisher, Staleness};
+use crate::cli::live::views::{Route, View, commands, view};
 use crate::cli::live::watches::Live;
 use crate::cli::look::words;
 use crate::connections::accept;
@@ -32,16 +32,16 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum buffer size per connection.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 /// The interval after which an idle stream sends an empty line as a keepalive.
-const ALIVE_EVERY: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between two views on one stream.
-const VIEW_EVERY: Duration = Duration::from_secs(1);
+const VIEW_INTERVAL: Duration = Duration::from_secs(1);
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// State shared by all connections.
-pub(super) struct Site {
+pub(super) struct UiServer {
     pub(super) live: Arc<Live>,
-    pub(super) pictures: Pictures,
+    pub(super) snapshots: SnapshotPublisher,
     pub(super) token: String,
     /// The namespace to display, or `None` for all.
     pub(super) namespace: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct Site {
 
 /// The JSON payload of one view.
 #[derive(Serialize)]
-struct Sent<'a> {
+struct ViewPayload<'a> {
     /// The time that the view reflects.
     now: String,
     /// Whether the view is stale, in which case `now` may be long past.
@@ -65,17 +65,17 @@ struct Sent<'a> {
     shown: &'a View,
 }
 
-impl Site {
+impl UiServer {
     /// Serves connections until the future is dropped.
     pub(super) async fn serve(self, listener: TcpListener) {
-        let site = Arc::new(self);
-        accept(listener, |stream| Arc::clone(&site).connection(stream)).await;
+        let server = Arc::new(self);
+        accept(listener, |stream| Arc::clone(&server).connection(stream)).await;
     }
 
     async fn connection(self: Arc<Self>, stream: TcpStream) {
         let service = service_fn(move |request: Request<Incoming>| {
-            let site = Arc::clone(&self);
-            async move { site.handle(&request) }
+            let server = Arc::clone(&self);
+            async move { server.handle(&request) }
         });
         // Browsers may close the connection at any time, so errors are ignored.
         let _ = hyper::server::conn::http1::Builder::new()
@@ -91,19 +91,19 @@ impl Site {
         request: &Request<Incoming>,
     ) -> Result<Response<Body>, http::Error> {
         let uri = request.uri();
-        let allowed = admit(request.method(), uri.path(), request.headers(), &self.token);
-        let asked = match allowed {
-            Err(refusal) => return plain(refusal),
+        let allowed = authorize(request.method(), uri.path(), request.headers(), &self.token);
+        let route = match allowed {
+            Err(status) => return plain(status),
             Ok(Some((content_type, text))) => {
                 let body = Full::new(Bytes::from_static(text.as_bytes()));
-                return answer(StatusCode::OK, content_type, body.boxed_unsync());
+                return respond(StatusCode::OK, content_type, body.boxed_unsync());
             }
-            Ok(None) => asked(uri.path()),
+            Ok(None) => parse_route(uri.path()),
         };
-        match asked {
-            Some(asked) => {
-                let lines = StreamBody::new(Arc::clone(self).lines(asked));
-                answer(StatusCode::OK, "application/x-ndjson", lines.boxed_unsync())
+        match route {
+            Some(route) => {
+                let lines = StreamBody::new(Arc::clone(self).lines(route));
+                respond(StatusCode::OK, "application/x-ndjson", lines.boxed_unsync())
             }
             None => plain(StatusCode::NOT_FOUND),
         }
@@ -112,14 +112,14 @@ impl Site {
     /// Streams the requested view: one line initially, and one after each change.
     fn lines(
         self: Arc<Self>,
-        asked: Subject,
+        route: Route,
     ) -> impl futures::Stream<Item = Result<Frame<Bytes>, Infallible>> {
-        let page = Page {
-            closer: Closer::new(Arc::clone(&self.live)),
-            pictures: self.pictures.look(),
-            same: commands(&asked, self.namespace.as_deref()),
-            asked,
-            site: self,
+        let page = ViewStream {
+            details: DetailLoader::new(Arc::clone(&self.live)),
+            snapshots: self.snapshots.subscribe(),
+            commands: commands(&route, self.namespace.as_deref()),
+            route,
+            server: self,
             last: None,
             next: Instant::now(),
         };
@@ -129,7 +129,7 @@ impl Site {
         })
     }
 
-    fn place(&self) -> String {
+    fn scope(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!("{}, namespace {namespace}", self.live.server),
             None => format!("{}, all namespaces", self.live.server),
@@ -138,75 +138,75 @@ impl Site {
 }
 
 /// The stream state of one open page.
-struct Page {
-    site: Arc<Site>,
-    pictures: watch::Receiver<Option<Arc<Picture>>>,
-    asked: Subject,
-    same: Vec<String>,
+struct ViewStream {
+    server: Arc<UiServer>,
+    snapshots: watch::Receiver<Option<Arc<LiveSnapshot>>>,
+    route: Route,
+    commands: Vec<String>,
     /// The last view sent, with its warnings, notes and staleness.
-    last: Option<(View, [Vec<String>; 2], Option<Fault>)>,
+    last: Option<(View, [Vec<String>; 2], Option<Staleness>)>,
     /// The earliest time to send the next view.
     next: Instant,
-    closer: Closer,
+    details: DetailLoader,
 }
 
-impl Page {
+impl ViewStream {
     /// Waits for the next line. Returns `None` once the snapshot publisher has stopped.
     async fn line(&mut self) -> Option<String> {
-        let alive = sleep(ALIVE_EVERY);
-        tokio::pin!(alive);
+        let keepalive = sleep(KEEPALIVE_INTERVAL);
+        tokio::pin!(keepalive);
         if self.last.is_none() {
             // Send the latest snapshot immediately, although it may be old if no page was open
             // before.
-            self.pictures.mark_changed();
+            self.snapshots.mark_changed();
         }
         loop {
             tokio::select! {
                 biased;
-                changed = self.pictures.changed() => changed.ok()?,
-                () = &mut alive => return Some("\n".to_owned()),
+                changed = self.snapshots.changed() => changed.ok()?,
+                () = &mut keepalive => return Some("\n".to_owned()),
             }
             sleep_until(self.next).await;
-            let Some(picture) = self.pictures.borrow_and_update().clone() else {
+            let Some(snapshot) = self.snapshots.borrow_and_update().clone() else {
                 continue;
             };
-            self.closer.look(&self.asked, &picture);
-            let shown = view(&picture, &self.asked, self.site.namespace.as_deref());
-            let warnings = picture.warnings(self.site.namespace.as_deref());
-            let notes = picture.snapshot.rights.notes.clone();
-            let new = (shown, [warnings, notes], picture.fault.clone());
+            self.details.load(&self.route, &snapshot);
+            let shown = view(&snapshot, &self.route, self.server.namespace.as_deref());
+            let warnings = snapshot.warnings(self.server.namespace.as_deref());
+            let notes = snapshot.cluster.visibility.notes.clone();
+            let new = (shown, [warnings, notes], snapshot.staleness.clone());
             if self.last.as_ref() == Some(&new) {
                 continue;
             }
-            self.next = Instant::now() + VIEW_EVERY;
+            self.next = Instant::now() + VIEW_INTERVAL;
             let (shown, [warnings, notes], fault) = self.last.insert(new);
-            let now = self.site.live.now();
+            let now = self.server.live.now();
             let (now, fault) = match fault {
-                Some(Fault::Old(_)) => (
-                    picture.snapshot.now,
+                Some(Staleness::Stale(_)) => (
+                    snapshot.cluster.now,
                     Some("No response from the API server"),
                 ),
-                Some(Fault::Partly(what)) => (now, Some(what.as_str())),
+                Some(Staleness::Partial(what)) => (now, Some(what.as_str())),
                 None => (now, None),
             };
-            let sent = Sent {
+            let payload = ViewPayload {
                 now: words::time(now),
-                old: matches!(picture.fault, Some(Fault::Old(_))),
+                old: matches!(snapshot.staleness, Some(Staleness::Stale(_))),
                 fault,
-                place: &self.site.place(),
-                same: &self.same,
+                place: &self.server.scope(),
+                same: &self.commands,
                 warnings,
                 notes,
                 shown,
             };
             // Serializing strings and numbers cannot fail.
-            let text = serde_json::to_string(&sent).unwrap_or_default();
+            let text = serde_json::to_string(&payload).unwrap_or_default();
             return Some(format!("{text}\n"));
         }
     }
 }
 
-fn answer(
+fn respond(
     status: StatusCode,
     content_type: &str,
     body: Body,
@@ -232,5 +232,5 @@ fn plain(status: StatusCode) -> Result<Response<Body>, http::Error> {
         _ => "not found\n",
     };
     let body = Full::new(Bytes::from_static(text.as_bytes()));
-    answer(status, "text/plain; charset=utf-8", body.boxed_unsync())
+    respond(status, "text/plain; charset=utf-8", body.boxed_unsync())
 }

@@ -12,7 +12,7 @@ use crate::cli::output;
 /// The kind of object that can require the gate.
 const VALIDATING: &str = "ValidatingAdmissionPolicyBinding";
 /// The version and kind of each resource that can add the gate to pods.
-const GATEKEEPERS: [(&str, &str); 3] = [
+const MUTATING_KINDS: [(&str, &str); 3] = [
     ("v1", "MutatingAdmissionPolicyBinding"),
     ("v1beta1", "MutatingAdmissionPolicyBinding"),
     ("v1", "MutatingWebhookConfiguration"),
@@ -27,12 +27,12 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
         match delete(client, "v1", VALIDATING, name).await {
             Ok(true) => {
                 gate_was_required = true;
-                output::say(&format!("{VALIDATING} {name} deleted"))?;
+                output::print_line(&format!("{VALIDATING} {name} deleted"))?;
             }
             Ok(false) => {}
             // The uninstall hook of an older chart lacks this permission, but must still ungate the
             // pods.
-            Err(error) if error.is_forbidden() => output::tell(format!(
+            Err(error) if error.is_forbidden() => output::print_stderr(format!(
                 "permission denied deleting {VALIDATING} {name}; if it exists, new pods with Sluice annotations can be \
                  denied until a cluster administrator deletes it"
             )),
@@ -43,9 +43,9 @@ pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), 
         tokio::time::sleep(POLICY_LAG).await;
     }
     for name in names.iter().map(|it| &**it) {
-        for (version, kind) in GATEKEEPERS {
+        for (version, kind) in MUTATING_KINDS {
             if delete(client, version, kind, name).await? {
-                output::say(&format!(
+                output::print_line(&format!(
                     "{kind} {name} deleted; new pods are no longer gated"
                 ))?;
             }

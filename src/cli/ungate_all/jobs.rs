@@ -42,12 +42,12 @@ fn is_waiting(job: &Job) -> bool {
 /// would treat the write as a reapplied manifest and keep the Job suspended.
 pub(super) async fn resume(client: &Client, job: &Job) -> Result<(), Error> {
     let label = format!("/metadata/labels/{}", names::MANAGED.replace('/', "~1"));
-    let steps = json!([
+    let operations = json!([
         {"op": "test", "path": "/metadata/uid", "value": job.uid()},
         {"op": "test", "path": "/spec/suspend", "value": true},
         {"op": "remove", "path": label},
         {"op": "add", "path": "/spec/suspend", "value": false},
     ]);
     let api: Api<Job> = Api::namespaced(client.clone(), &job.namespace().unwrap_or_default());
-    patch_json(&api, &job.name_any(), steps).await
+    patch_json(&api, &job.name_any(), operations).await
 }

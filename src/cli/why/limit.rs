@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use crate::cli::error::CliError;
-use crate::cli::look::target::anywhere;
+use crate::cli::look::target::qualified_args;
 use crate::cli::look::{Server, kind, limits, rows, unhealthy, words};
 use crate::cli::output::{self, Output};
 use crate::cli::table::printable;
@@ -12,7 +12,7 @@ use crate::ledger::{LimitKey, Micros, Reason};
 
 /// The output for a limit or lock.
 #[derive(Debug, Serialize)]
-struct Explanation {
+struct LimitExplanation {
     kind: String,
     namespace: String,
     name: String,
@@ -37,7 +37,7 @@ pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Res
     let mut lines = vec![format!("{holders}, {} waiting", row.waiting)];
     lines.extend((row.ready != Some(true)).then_some(row.message));
     lines.extend(unhealthy::messages(&report.unhealthy));
-    let explanation = Explanation {
+    let explanation = LimitExplanation {
         kind: kind::resource(key.kind).kind,
         namespace: row.namespace,
         name: row.name,
@@ -50,11 +50,11 @@ pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Res
         notes,
     };
     output.one(&explanation, || {
-        output::warn(&explanation.notes);
+        output::print_notes(&explanation.notes);
         let lines: Vec<String> = lines.iter().map(|it| printable(it)).collect();
-        let here = anywhere(key);
+        let cli_target = qualified_args(key);
         format!(
-            "{key}: {}\n{}\nrun `sluice holders {here}` to list the holders, or `sluice queue {here}` to list the queue\n",
+            "{key}: {}\n{}\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue\n",
             explanation.reason,
             lines.join("\n")
         )

@@ -7,45 +7,45 @@ use kube::api::{DynamicObject, ListParams};
 
 use crate::cli::error::{CliError, failed};
 use crate::cli::look::explain::holders;
-use crate::cli::look::request::{self, RequestRead};
+use crate::cli::look::request::{self, RequestInfo};
 use crate::cli::look::workload::{CRON_JOB, Workload};
 use crate::cli::look::{Server, claims, jobs, pods, words};
 use crate::cli::objects::list_pages;
-use crate::controller::translate::{LeftAlone, Starter};
+use crate::controller::translate::{ExternalController, LeftAlone};
 use crate::ledger::{HolderKind, Version};
 
 /// The object to explain.
-pub(super) enum Subject<'a> {
+pub(super) enum WhyTarget<'a> {
     Workload(Workload),
     /// A pod or claim, with its kind if the user specified one.
     Named(Option<HolderKind>, &'a str),
 }
 
-impl<'a> Subject<'a> {
+impl<'a> WhyTarget<'a> {
     pub(super) fn parse(text: &'a str) -> Result<Self, CliError> {
-        if let Some(workload) = Workload::spelled(text) {
+        if let Some(workload) = Workload::parse(text) {
             return Ok(Self::Workload(workload));
         }
-        named(text).map(|(kind, name)| Self::Named(kind, name))
+        parse_name(text).map(|(kind, name)| Self::Named(kind, name))
     }
 }
 
 /// Reads the target. Also returns a note if one pod or Job was chosen to represent a workload.
 pub(super) async fn read(
     server: &Server,
-    subject: &Subject<'_>,
+    target: &WhyTarget<'_>,
     priority_max: Option<i32>,
-) -> Result<(RequestRead, Option<String>), CliError> {
-    match subject {
-        Subject::Workload(cron) if cron.kind == CRON_JOB => {
+) -> Result<(RequestInfo, Option<String>), CliError> {
+    match target {
+        WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
             let job = newest_job(server, cron).await?;
             let (read, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
             let of = format!("{cron}: showing its newest Job, {job}{note}");
             Ok((read, Some(of)))
         }
-        Subject::Workload(workload) => read_workload(server, workload, priority_max).await,
-        Subject::Named(kind, name) => {
+        WhyTarget::Workload(workload) => read_workload(server, workload, priority_max).await,
+        WhyTarget::Named(kind, name) => {
             let read = read_named(server, (*kind, name), priority_max).await?;
             Ok((read, None))
         }
@@ -53,7 +53,7 @@ pub(super) async fn read(
 }
 
 /// The reason why a workload is explained through one of its pods.
-enum ByPods {
+enum PodFallback {
     /// The workload is not a Job, or the Job cannot be read. Its pods may still be readable.
     Unknown,
     /// The Job does not exist.
@@ -63,11 +63,11 @@ enum ByPods {
         why: LeftAlone,
         suspended: bool,
         /// The controller that resumes the Job instead of Sluice.
-        starter: Option<Starter>,
+        starter: Option<ExternalController>,
     },
 }
 
-impl ByPods {
+impl PodFallback {
     /// Returns a note to add to the pod's explanation.
     fn note(&self) -> Option<&'static str> {
         match self {
@@ -92,8 +92,8 @@ impl ByPods {
                 starter: Some(starter),
             } => {
                 let starter = match starter {
-                    Starter::Kueue => "Kueue will start it when its queue has capacity",
-                    Starter::Owner => "the controller that owns it will start it",
+                    ExternalController::Kueue => "Kueue will start it when its queue has capacity",
+                    ExternalController::Owner => "the controller that owns it will start it",
                 };
                 format!(
                     "{workload} is suspended: {starter}; run `kubectl describe job {name} -n {namespace}` for details"
@@ -123,20 +123,23 @@ async fn read_job(
     server: &Server,
     name: &str,
     priority_max: Option<i32>,
-) -> Result<RequestRead, ByPods> {
+) -> Result<RequestInfo, PodFallback> {
     let found = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
-    let found = found.get_opt(name).await.map_err(|_| ByPods::Unknown)?;
-    let object = found.ok_or(ByPods::Missing)?;
-    if let Some(why) = jobs::left_alone(&object) {
+    let found = found
+        .get_opt(name)
+        .await
+        .map_err(|_| PodFallback::Unknown)?;
+    let object = found.ok_or(PodFallback::Missing)?;
+    if let Some(why) = jobs::unmanaged_reason(&object) {
         let suspended = object.data["spec"]["suspend"] == true;
-        return Err(ByPods::LeftAlone {
+        return Err(PodFallback::LeftAlone {
             why,
             suspended,
             starter: jobs::starter(&object),
         });
     }
     let classes = jobs::classes(&server.client).await;
-    jobs::read(&object, &classes, priority_max).map_err(|_| ByPods::Unknown)
+    jobs::read(&object, &classes, priority_max).map_err(|_| PodFallback::Unknown)
 }
 
 /// Reads a representative pod of a workload: the longest-waiting one, else one that has not
@@ -145,18 +148,18 @@ async fn read_workload(
     server: &Server,
     workload: &Workload,
     priority_max: Option<i32>,
-) -> Result<(RequestRead, Option<String>), CliError> {
+) -> Result<(RequestInfo, Option<String>), CliError> {
     let namespace = &server.namespace;
-    let by_pods = match workload.kind {
+    let fallback = match workload.kind {
         "Job" => match read_job(server, &workload.name, priority_max).await {
             Ok(job) => return Ok((job, None)),
-            Err(by_pods) => by_pods,
+            Err(fallback) => fallback,
         },
-        _ => ByPods::Unknown,
+        _ => PodFallback::Unknown,
     };
     let (mut count, mut waiting) = (0_usize, 0_usize);
-    let mut best: Option<((u8, u64, Version), RequestRead)> = None;
-    let look = |object: DynamicObject| {
+    let mut best: Option<((u8, u64, Version), RequestInfo)> = None;
+    let visit = |object: DynamicObject| {
         if !workload.owns(&object) {
             return;
         }
@@ -166,9 +169,9 @@ async fn read_workload(
         count = count.saturating_add(1);
         let order = match pod.phase.as_str() {
             "Gated" => 0,
-            phase if request::is_over(phase) => 3,
+            phase if request::is_terminal(phase) => 3,
             // Prefer pods with a request, since pods from an earlier template may have none.
-            _ => 2_u8.saturating_sub(u8::from(pod.asks)),
+            _ => 2_u8.saturating_sub(u8::from(pod.has_request)),
         };
         waiting = waiting.saturating_add(usize::from(order == 0));
         let order = (order, pod.view.arrival.0, pod.view.version);
@@ -177,15 +180,17 @@ async fn read_workload(
         }
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
-    list_pages(&api, "pods", ListParams::default(), look).await?;
+    list_pages(&api, "pods", ListParams::default(), visit).await?;
     let Some((_, pod)) = best else {
-        return Err(CliError::Missing(by_pods.without_pods(workload, namespace)));
+        return Err(CliError::Missing(
+            fallback.without_pods(workload, namespace),
+        ));
     };
     let note = format!(
         "{workload}: {waiting} of {} waiting; showing {}{}",
         words::counted(count, "pod"),
         pod.view.name,
-        by_pods
+        fallback
             .note()
             .map_or_else(String::new, |why| format!("; {why}"))
     );
@@ -195,15 +200,15 @@ async fn read_workload(
 /// Finds the newest Job of a CronJob, whose generated name users rarely know.
 async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
     let mut newest: Option<(Option<Timestamp>, String)> = None;
-    let look = |job: DynamicObject| {
+    let visit = |job: DynamicObject| {
         let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
-        let is_newer = newest.as_ref().is_none_or(|(than, _)| created > *than);
+        let is_newer = newest.as_ref().is_none_or(|(latest, _)| created > *latest);
         if is_newer && cron.owns(&job) {
             newest = Some((created, job.name_any()));
         }
     };
     let api = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
-    list_pages(&api, "jobs", ListParams::default(), look).await?;
+    list_pages(&api, "jobs", ListParams::default(), visit).await?;
     let (_, name) = newest.ok_or_else(|| {
         CliError::Missing(format!(
             "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, or use -n to select another namespace",
@@ -214,21 +219,21 @@ async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliErr
 }
 
 /// Finds a workload called `name` that has pods, for when the user omitted the kind.
-async fn workload_called(server: &Server, name: &str) -> Option<Workload> {
+async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
     let mut found = None;
-    let look = |pod: DynamicObject| {
+    let visit = |pod: DynamicObject| {
         let workload = Workload::of(&pod).filter(|it| it.name == name);
         found = found.take().or(workload);
     };
     let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
     // This only provides a hint, so errors are ignored.
-    let _ = list_pages(&api, "pods", ListParams::default(), look).await;
+    let _ = list_pages(&api, "pods", ListParams::default(), visit).await;
     found
 }
 
 /// Parses the name of a pod or claim, with its kind if specified.
-fn named(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
-    request::spelled(text).ok_or_else(|| {
+fn parse_name(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
+    request::parse_name(text).ok_or_else(|| {
         CliError::Usage(format!(
             "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to set the namespace"
         ))
@@ -240,19 +245,19 @@ async fn read_named(
     server: &Server,
     (kind, name): (Option<HolderKind>, &str),
     priority_max: Option<i32>,
-) -> Result<RequestRead, CliError> {
+) -> Result<RequestInfo, CliError> {
     let namespace = &server.namespace;
     let pod = match kind {
         Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
         Some(HolderKind::Pod) | None => read_pod(server, name, priority_max).await,
     };
     // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
-    let mut unread = None;
+    let mut read_error = None;
     match pod {
         Ok(Some(pod)) => return Ok(pod),
         Ok(None) => {}
         // Users who can read only claims must still be able to query them.
-        Err(error) if kind.is_none() && error.is_forbidden() => unread = Some(error),
+        Err(error) if kind.is_none() && error.is_forbidden() => read_error = Some(error),
         Err(error) => return Err(error),
     }
     if kind != Some(HolderKind::Pod) {
@@ -265,16 +270,16 @@ async fn read_named(
                 let error = failed(what, source);
                 // A server without the CRD has no claims.
                 if kind.is_some() || !error.is_not_found() {
-                    unread.get_or_insert(error);
+                    read_error.get_or_insert(error);
                 }
             }
         }
     }
-    if let Some(error) = unread {
+    if let Some(error) = read_error {
         return Err(error);
     }
     if kind.is_none()
-        && let Some(workload) = workload_called(server, name).await
+        && let Some(workload) = find_workload(server, name).await
     {
         return Err(CliError::Missing(format!(
             "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
@@ -311,11 +316,11 @@ async fn read_pod(
     server: &Server,
     name: &str,
     priority_max: Option<i32>,
-) -> Result<Option<RequestRead>, CliError> {
+) -> Result<Option<RequestInfo>, CliError> {
     let namespace = &server.namespace;
     let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
-    let unread = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
-    let found = api.get_opt(name).await.map_err(unread)?;
+    let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
+    let found = api.get_opt(name).await.map_err(read_error)?;
     let read = found.map(|object| pods::read(&object, priority_max));
     let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
     read.transpose().map_err(invalid)
@@ -327,20 +332,23 @@ mod tests {
 
     #[test]
     fn the_message_about_a_job_without_pods_says_who_starts_it() {
-        let job = Workload::spelled("job/a").unwrap();
-        let left_alone = |why, suspended| ByPods::LeftAlone {
+        let job = Workload::parse("job/a").unwrap();
+        let left_alone = |why, suspended| PodFallback::LeftAlone {
             why,
             suspended,
             starter: None,
         };
-        let started_by = |starter| ByPods::LeftAlone {
+        let started_by = |starter| PodFallback::LeftAlone {
             why: LeftAlone::TemplateAsks,
             suspended: true,
             starter: Some(starter),
         };
-        for (by_pods, said) in [
-            (ByPods::Missing, "Job a does not exist in namespace team"),
-            (ByPods::Unknown, "Job a has no pods in namespace team"),
+        for (fallback, input) in [
+            (
+                PodFallback::Missing,
+                "Job a does not exist in namespace team",
+            ),
+            (PodFallback::Unknown, "Job a has no pods in namespace team"),
             (
                 left_alone(LeftAlone::Kueue, true),
                 "Job a has no pods yet: Kueue starts this Job",
@@ -350,11 +358,11 @@ mod tests {
                 "Job a is suspended, and Sluice does not start it: the Job has none of",
             ),
             (
-                started_by(Starter::Kueue),
+                started_by(ExternalController::Kueue),
                 "Job a is suspended: Kueue will start it when its queue has capacity",
             ),
             (
-                started_by(Starter::Owner),
+                started_by(ExternalController::Owner),
                 "Job a is suspended: the controller that owns it will start it",
             ),
             (
@@ -362,14 +370,14 @@ mod tests {
                 "Job a has no pods in namespace team",
             ),
         ] {
-            let text = by_pods.without_pods(&job, "team");
-            assert!(text.starts_with(said), "{text}");
+            let text = fallback.without_pods(&job, "team");
+            assert!(text.starts_with(input), "{text}");
         }
     }
 
     #[test]
     fn pods_and_claims_are_named_as_for_kubectl() {
-        for (said, meant) in [
+        for (input, expected) in [
             ("a", (None, "a")),
             ("Pod/a", (Some(HolderKind::Pod), "a")),
             ("claim/a", (Some(HolderKind::Claim), "a")),
@@ -378,10 +386,10 @@ mod tests {
             ("pods/a", (Some(HolderKind::Pod), "a")),
             ("slotclaim.sluice.dev/a", (Some(HolderKind::Claim), "a")),
         ] {
-            assert_eq!(named(said).unwrap(), meant, "{said}");
+            assert_eq!(parse_name(input).unwrap(), expected, "{input}");
         }
         for bad in ["node/a", "pod/", "claim/", "a/b/c", "pod.apps/a"] {
-            let error = named(bad).unwrap_err().to_string();
+            let error = parse_name(bad).unwrap_err().to_string();
             assert!(error.contains("pod/NAME, claim/NAME"), "{error}");
         }
     }

@@ -17,9 +17,9 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::{KubeTransport, managed};
+use super::{KubeTransport, managed_selector};
 use crate::controller::lists;
-use crate::controller::translate::{self, Guarded, JobWire, PodWire};
+use crate::controller::translate::{self, JobWire, ParseGuard, PodWire};
 use crate::controller::transport::{Failure, Kind, Object, Watched};
 use crate::controller::wire::watched;
 use crate::ledger::{Name, RequestView, Uid};
@@ -31,40 +31,42 @@ impl KubeTransport {
     /// Converts a Job to a request, looking up the priority of its pods.
     pub(super) async fn job(&self, wire: JobWire) -> RequestView {
         let class = wire.priority_class().to_owned();
-        self.priorities.learn(&self.client, &class).await;
-        self.job_of(wire)
+        self.priorities.refresh(&self.client, &class).await;
+        self.job_with_cached_priority(wire)
     }
 
     /// Like [`Self::job`], but uses only the cached PriorityClasses.
-    fn job_of(&self, wire: JobWire) -> RequestView {
-        let own = self.priorities.of(wire.priority_class());
-        translate::job(wire, own, self.priority_max)
+    fn job_with_cached_priority(&self, wire: JobWire) -> RequestView {
+        let priority = self.priorities.get(wire.priority_class());
+        translate::job(wire, priority, self.priority_max)
     }
 
-    pub(super) fn watch_jobs(&self, api: Api<Guarded<JobWire>>) -> BoxStream<'static, Watched> {
-        let (own, reader) = (self.clone(), self.clone());
-        let events = lists::watch(api, Config::default().labels(&managed()));
+    pub(super) fn watch_jobs(&self, api: Api<ParseGuard<JobWire>>) -> BoxStream<'static, Watched> {
+        let (this, reader) = (self.clone(), self.clone());
+        let events = lists::watch(api, Config::default().labels(&managed_selector()));
         let events = events.then(move |event| {
-            let own = own.clone();
+            let this = this.clone();
             async move {
                 if let Ok(Event::Apply(job) | Event::InitApply(job) | Event::Delete(job)) = &event
                     && let Some(wire) = job.peek()
                 {
                     let class = wire.priority_class();
-                    own.priorities.learn(&own.client, class).await;
+                    this.priorities.refresh(&this.client, class).await;
                 }
                 event
             }
         });
         watched(events, move |job| {
-            Ok(Object::Request(Box::new(reader.job_of(job.read()?))))
+            Ok(Object::Request(Box::new(
+                reader.job_with_cached_priority(job.read()?),
+            )))
         })
     }
 
     pub(super) async fn list_jobs(&self, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
-        let api: Api<Guarded<JobWire>> = self.api(Kind::Job, namespace);
-        let read = |job: Guarded<JobWire>| job.read().map_err(|why| warn!("{why}")).ok();
-        let listed = match lists::list(&api, Some(&managed()), read).await {
+        let api: Api<ParseGuard<JobWire>> = self.api(Kind::Job, namespace);
+        let read = |job: ParseGuard<JobWire>| job.read().map_err(|why| warn!("{why}")).ok();
+        let listed = match lists::list(&api, Some(&managed_selector()), read).await {
             Ok(listed) => listed,
             // Without permission to list Jobs, no Job can have been granted slots.
             Err(Failure::Refused(why)) => {
@@ -85,7 +87,7 @@ impl KubeTransport {
         namespace: &Name,
         job: &Uid,
     ) -> Result<Vec<RequestView>, Failure> {
-        let api: Api<Guarded<PodWire>> = self.api(Kind::Pod, Some(namespace));
+        let api: Api<ParseGuard<PodWire>> = self.api(Kind::Pod, Some(namespace));
         let label = format!("{CONTROLLER_UID}={job}");
         let pods = lists::list(&api, Some(&label), |pod| Some(pod.read())).await?;
         // A pod that fails to parse may still be running, so fail the whole list.
@@ -95,19 +97,19 @@ impl KubeTransport {
 }
 
 /// Cache TTL. The value of a class is immutable, but the class can be deleted and recreated.
-const KNOWN_FOR: Duration = Duration::from_secs(600);
+const CACHE_TTL: Duration = Duration::from_secs(600);
 /// Cache TTL for an unknown class, or after a failed read.
-const UNKNOWN_FOR: Duration = Duration::from_secs(10);
+const MISS_TTL: Duration = Duration::from_secs(10);
 /// Timeout for listing the classes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A cache of PriorityClass values, loaded on demand when a Job is observed. Without permission to
 /// read them, every Job has priority 0.
 #[derive(Clone, Default)]
-pub(super) struct Priorities(Arc<Mutex<Classes>>);
+pub(super) struct Priorities(Arc<Mutex<PriorityCache>>);
 
 #[derive(Default)]
-struct Classes {
+struct PriorityCache {
     values: BTreeMap<String, i32>,
     /// The priority of pods without a class.
     default: i32,
@@ -117,7 +119,7 @@ struct Classes {
 
 impl Priorities {
     /// Returns the priority of pods with this class. An empty name selects the default.
-    fn of(&self, class: &str) -> i32 {
+    fn get(&self, class: &str) -> i32 {
         let classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match class {
             "" => classes.default,
@@ -126,8 +128,8 @@ impl Priorities {
     }
 
     /// Reloads the classes if `class` is unknown or the cache has expired.
-    async fn learn(&self, client: &Client, class: &str) {
-        if !self.begin(class) {
+    async fn refresh(&self, client: &Client, class: &str) {
+        if !self.start_refresh(class) {
             return;
         }
         let api: Api<PriorityClass> = Api::all(client.clone());
@@ -153,14 +155,14 @@ impl Priorities {
 
     /// Returns whether the caller should reload the classes. If so, marks the cache fresh so that
     /// no other task reloads concurrently.
-    fn begin(&self, class: &str) -> bool {
+    fn start_refresh(&self, class: &str) -> bool {
         let mut classes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = class.is_empty() || classes.values.contains_key(class);
-        let fresh_for = match is_known && !classes.failed {
-            true => KNOWN_FOR,
-            false => UNKNOWN_FOR,
+        let ttl = match is_known && !classes.failed {
+            true => CACHE_TTL,
+            false => MISS_TTL,
         };
-        let is_fresh = classes.read_at.is_some_and(|it| it.elapsed() < fresh_for);
+        let is_fresh = classes.read_at.is_some_and(|it| it.elapsed() < ttl);
         if !is_fresh {
             classes.read_at = Some(Instant::now());
         }

@@ -22,11 +22,11 @@ const OTHERS: &str = "_others";
 
 /// A collector that exports the latest [`GaugeSnapshot`].
 #[derive(Clone, Debug, Default)]
-pub(super) struct Limits(Arc<Mutex<Arc<Picture>>>);
+pub(super) struct LimitCollector(Arc<Mutex<Arc<GaugeSnapshot>>>);
 
 /// A point-in-time view of limits, locks and waiting requests.
 #[derive(Debug, Default)]
-pub(super) struct Picture {
+pub(super) struct GaugeSnapshot {
     limits: Vec<LimitSummary>,
     /// Number of waiting requests by reason.
     waiting: BTreeMap<&'static str, usize>,
@@ -38,8 +38,8 @@ pub(super) struct Picture {
     held: BTreeMap<LimitKey, Vec<(Name, Units)>>,
 }
 
-impl Picture {
-    pub(super) fn of(ledger: &Ledger) -> Self {
+impl GaugeSnapshot {
+    pub(super) fn from_ledger(ledger: &Ledger) -> Self {
         let mut stuck: BTreeMap<&'static str, BTreeMap<Name, Units>> = BTreeMap::new();
         for group in ledger.troubles() {
             let namespaces = stuck.entry(group.reason).or_default();
@@ -54,21 +54,21 @@ impl Picture {
             waits: ledger.waits(),
             stuck: stuck
                 .into_iter()
-                .map(|(key, it)| (key, bounded(it)))
+                .map(|(key, it)| (key, top_namespaces(it)))
                 .collect(),
-            held: held.map(|(key, it)| (key, bounded(it))).collect(),
+            held: held.map(|(key, it)| (key, top_namespaces(it))).collect(),
         }
     }
 }
 
 #[cfg(feature = "cli")]
-impl Picture {
+impl GaugeSnapshot {
     /// Returns a snapshot in which every metric has a series.
-    pub(super) fn with_everything() -> Self {
-        use crate::ledger::{Micros, Outside};
+    pub(super) fn with_all_series() -> Self {
+        use crate::ledger::{ExternalUsage, Micros};
         let name = || Name::from("");
         let key = LimitKey::new(LimitKind::Limit, name(), name());
-        let outside = Outside {
+        let outside = ExternalUsage {
             units: 0,
             counted_at: Micros::default(),
         };
@@ -100,35 +100,35 @@ impl Picture {
 }
 
 /// Returns the top [`NAMESPACES_MAX`] namespaces by value, plus the sum of the rest.
-fn bounded(numbers: BTreeMap<Name, Units>) -> Vec<(Name, Units)> {
-    let mut greatest: Vec<(Name, Units)> = numbers.into_iter().collect();
-    if greatest.len() > NAMESPACES_MAX {
-        greatest.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
-        let others = greatest.split_off(NAMESPACES_MAX);
+fn top_namespaces(numbers: BTreeMap<Name, Units>) -> Vec<(Name, Units)> {
+    let mut largest: Vec<(Name, Units)> = numbers.into_iter().collect();
+    if largest.len() > NAMESPACES_MAX {
+        largest.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
+        let others = largest.split_off(NAMESPACES_MAX);
         let sum = others.iter().map(|(_, number)| *number);
-        greatest.push((OTHERS.into(), sum.fold(0, Units::saturating_add)));
+        largest.push((OTHERS.into(), sum.fold(0, Units::saturating_add)));
     }
-    greatest
+    largest
 }
 
 /// Encoder state for one scrape.
 struct Scrape<'a, 'b> {
-    picture: &'a Picture,
+    snapshot: &'a GaugeSnapshot,
     encoder: DescriptorEncoder<'b>,
 }
 
-impl Limits {
+impl LimitCollector {
     /// Replaces the snapshot. Series that are absent from the new one disappear.
-    pub(super) fn show(&self, picture: Picture) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(picture);
+    pub(super) fn publish(&self, snapshot: GaugeSnapshot) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
     }
 }
 
-impl Collector for Limits {
+impl Collector for LimitCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let picture = Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        let picture = &*picture;
-        let mut scrape = Scrape { picture, encoder };
+        let snapshot = Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let snapshot = &*snapshot;
+        let mut scrape = Scrape { snapshot, encoder };
         scrape.requests()?;
         scrape.gauge(
             "slots_capacity",
@@ -167,7 +167,7 @@ impl Collector for Limits {
             "Pods and claims blocked on this limit or lock. A request for several limits counts only towards the one that blocks it",
             |limit| Some(number(limit.waiting)),
         )?;
-        let wait = |limit: &LimitSummary| picture.waits.get(&limit.key);
+        let wait = |limit: &LimitSummary| snapshot.waits.get(&limit.key);
         scrape.gauge(
             "slots_wanted",
             "Additional slots that the limit would need to start all of its waiting requests",
@@ -192,14 +192,14 @@ impl Collector for Limits {
 impl Scrape<'_, '_> {
     /// Encodes the waiting and stuck request counts, and the slots held per namespace.
     fn requests(&mut self) -> fmt::Result {
-        let picture = self.picture;
-        let reasons = picture.waiting.iter();
+        let snapshot = self.snapshot;
+        let reasons = snapshot.waiting.iter();
         self.series(
             "waiting_requests",
             "Waiting pods and claims",
             reasons.map(|(reason, count)| ([("reason", *reason)], number(*count))),
         )?;
-        let stuck = picture.stuck.iter().flat_map(|(reason, namespaces)| {
+        let stuck = snapshot.stuck.iter().flat_map(|(reason, namespaces)| {
             namespaces.iter().map(move |(namespace, count)| {
                 let labels = [("namespace", namespace.as_str()), ("reason", *reason)];
                 (labels, number(*count))
@@ -210,8 +210,8 @@ impl Scrape<'_, '_> {
             "Pods and claims that cannot start without action by a user or operator. Absent if there are none. Namespaces beyond the top 50 are summed as _others",
             stuck,
         )?;
-        let held = picture.held.iter().flat_map(|(key, namespaces)| {
-            let [kind, of, name] = place(key);
+        let held = snapshot.held.iter().flat_map(|(key, namespaces)| {
+            let [kind, of, name] = limit_labels(key);
             namespaces.iter().map(move |(namespace, units)| {
                 let labels = [kind, of, name, ("holder_namespace", namespace.as_str())];
                 (labels, number(*units))
@@ -231,8 +231,8 @@ impl Scrape<'_, '_> {
         help: &str,
         value: impl Fn(&LimitSummary) -> Option<i64>,
     ) -> fmt::Result {
-        let limits = self.picture.limits.iter();
-        let series = limits.filter_map(|limit| Some((place(&limit.key), value(limit)?)));
+        let limits = self.snapshot.limits.iter();
+        let series = limits.filter_map(|limit| Some((limit_labels(&limit.key), value(limit)?)));
         self.series(name, help, series)
     }
 
@@ -262,7 +262,7 @@ fn has_slots(limit: &LimitSummary) -> bool {
 }
 
 /// Returns the labels that identify a limit or lock.
-fn place(key: &LimitKey) -> [(&'static str, &str); 3] {
+fn limit_labels(key: &LimitKey) -> [(&'static str, &str); 3] {
     let kind = match key.kind {
         LimitKind::Limit => "limit",
         LimitKind::Lock => "lock",
@@ -308,15 +308,15 @@ mod tests {
     fn many_namespaces_share_a_series() {
         let name = |at: usize| Name::from(format!("ns-{at:03}"));
         let many = (0..NAMESPACES_MAX + 3).map(|at| (name(at), 1 + at as Units));
-        let shown = bounded(many.collect());
-        assert_eq!(shown.len(), NAMESPACES_MAX + 1);
-        assert_eq!(shown.first(), Some(&(name(NAMESPACES_MAX + 2), 53)));
-        assert_eq!(shown.last(), Some(&(OTHERS.into(), 1 + 2 + 3)));
+        let output = top_namespaces(many.collect());
+        assert_eq!(output.len(), NAMESPACES_MAX + 1);
+        assert_eq!(output.first(), Some(&(name(NAMESPACES_MAX + 2), 53)));
+        assert_eq!(output.last(), Some(&(OTHERS.into(), 1 + 2 + 3)));
     }
 
     #[test]
     fn a_scrape_shows_the_last_picture_whole() {
-        let limits = Limits::default();
+        let limits = LimitCollector::default();
         let mut registry = Registry::with_prefix("sluice");
         registry.register_collector(Box::new(limits.clone()));
         let scrape = || {
@@ -325,10 +325,10 @@ mod tests {
             text
         };
         assert_eq!(scrape(), "# EOF\n");
-        limits.show(Picture {
+        limits.publish(GaugeSnapshot {
             limits: vec![limit(LimitKind::Limit, "gone", 9, 9)],
             waiting: [("LimitNotFound", 3)].into(),
-            ..Picture::default()
+            ..GaugeSnapshot::default()
         });
         let wait = Wait {
             requests: 2,
@@ -339,7 +339,7 @@ mod tests {
             per_worker: true,
             ..limit(LimitKind::Limit, "pool", 3, 0)
         };
-        limits.show(Picture {
+        limits.publish(GaugeSnapshot {
             limits: vec![
                 family,
                 limit(LimitKind::Limit, "gpu", 3, 1),
@@ -355,8 +355,8 @@ mod tests {
             )]
             .into(),
         });
-        let shown = scrape();
-        let series: Vec<&str> = shown
+        let output = scrape();
+        let series: Vec<&str> = output
             .lines()
             .filter(|line| !line.starts_with('#'))
             .collect();

@@ -3,14 +3,14 @@
 
 use std::fmt::Write as _;
 
-use super::limits::Picture;
+use super::limits::GaugeSnapshot;
 use super::{KindLabel, Metrics, WriteLabels};
 
 /// Returns a Markdown table with the name, type, labels and help text of each metric.
 pub(crate) fn reference() -> String {
     let metrics = Metrics::new();
     let inner = &metrics.0;
-    inner.limits.show(Picture::with_everything());
+    inner.limits.publish(GaugeSnapshot::with_all_series());
     // A labelled metric has no series until a label set is created.
     let (kind, outcome) = ("", "");
     let label = KindLabel { kind };
@@ -23,7 +23,7 @@ pub(crate) fn reference() -> String {
     for described in scrape.split("# HELP ").skip(1) {
         let mut lines = described.lines();
         let mut next = || lines.next().unwrap_or_default();
-        let (_, meaning) = next().split_once(' ').unwrap_or_default();
+        let (_, help) = next().split_once(' ').unwrap_or_default();
         let kind = next().rsplit(' ').next().unwrap_or_default();
         let series = next().split([' ', '}']).next().unwrap_or_default();
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
@@ -33,11 +33,11 @@ pub(crate) fn reference() -> String {
             .filter_map(|it| it.split_once('='))
             .map(|(label, _)| format!("`{label}`"))
             .collect();
-        let meaning = meaning.trim_end_matches('.');
+        let help = help.trim_end_matches('.');
         // Writing to a String cannot fail.
         let _ = writeln!(
             rows,
-            "| `{name}` | {kind} | {} | {meaning} |",
+            "| `{name}` | {kind} | {} | {help} |",
             labels.join(", ")
         );
     }

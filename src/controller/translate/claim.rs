@@ -35,7 +35,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
     let status = data.get_mut("status").map(Value::take).unwrap_or_default();
     let (spec, spec_broken) = match SlotClaimSpec::deserialize(&spec) {
         Ok(spec) => (spec, None),
-        Err(error) => (readable(&spec), Some(format!("spec: {error}"))),
+        Err(error) => (parse_valid_fields(&spec), Some(format!("spec: {error}"))),
     };
     let read = if status.is_null() {
         Ok(SlotClaimStatus::default())
@@ -96,9 +96,9 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
 ///
 /// `renew.seq` is extracted even if the rest of `renew` is invalid, because the patch that revokes
 /// a claim tests it.
-fn readable(spec: &Value) -> SlotClaimSpec {
+fn parse_valid_fields(spec: &Value) -> SlotClaimSpec {
     let fields = spec.as_object().into_iter().flatten();
-    let kept = fields.filter_map(|(name, value)| {
+    let valid = fields.filter_map(|(name, value)| {
         let value = match value.get("seq") {
             Some(seq) if name == "renew" => json!({"seq": seq}),
             _ => value.clone(),
@@ -106,7 +106,7 @@ fn readable(spec: &Value) -> SlotClaimSpec {
         SlotClaimSpec::deserialize(json!({(name.as_str()): &value})).ok()?;
         Some((name.clone(), value))
     });
-    SlotClaimSpec::deserialize(Value::Object(kept.collect())).unwrap_or_default()
+    SlotClaimSpec::deserialize(Value::Object(valid.collect())).unwrap_or_default()
 }
 
 fn whole_seconds(span: Span) -> u64 {
@@ -190,7 +190,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
                     "phase": phase.word(),
                     "attempt": attempt_number(Attempt::TimedOut),
                     "reason": reason,
-                    "message": short(message),
+                    "message": truncate_message(message),
                 }),
             ));
             operations
@@ -204,7 +204,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             test("/status/phase", json!("Granted")),
             add("/status/phase", json!("Revoked")),
             add("/status/reason", json!(reason.word())),
-            add("/status/message", json!(short(message))),
+            add("/status/message", json!(truncate_message(message))),
         ],
         ClaimAction::Recall { allowed } => vec![
             test("/status/phase", json!("Granted")),
@@ -217,7 +217,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
         } => {
             let mut operations = still_pending(*attempt);
             operations.push(add("/status/reason", json!(reason)));
-            operations.push(add("/status/message", json!(short(message))));
+            operations.push(add("/status/message", json!(truncate_message(message))));
             operations
         }
         ClaimAction::Finish { from, attempt } => vec![
@@ -252,14 +252,14 @@ fn still_pending(attempt: Attempt) -> Vec<PatchOperation> {
     ]
 }
 
-fn short(message: &str) -> String {
+fn truncate_message(message: &str) -> String {
     message.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::{LimitKey, LimitKind, Micros, Terms, Token};
+    use crate::ledger::{LeaseTerms, LimitKey, LimitKind, Micros, Token};
 
     fn read(value: Value) -> RequestView {
         claim(serde_json::from_value(value).unwrap(), None)
@@ -316,7 +316,7 @@ mod tests {
         let operations = claim_operations(&ClaimAction::Grant {
             attempt: Attempt::Number(0),
             leases: vec![lease.clone()],
-            terms: Terms {
+            terms: LeaseTerms {
                 lease: Span::seconds(60),
                 lock_delay: Span::seconds(5),
             },

@@ -36,11 +36,11 @@ fn requests() -> Vec<RequestView> {
 
 #[test]
 fn every_stored_status_is_read_and_written_back_unchanged() {
-    for (kind, word) in [
+    for (kind, kind_name) in [
         (LimitKind::Limit, "ConcurrencyLimit"),
         (LimitKind::Lock, "Lock"),
     ] {
-        for object in objects(word) {
+        for object in objects(kind_name) {
             let limit = limit(kind, read(&object));
             let Parsed::Read(status) = &limit.status else {
                 panic!("{limit:?}")
@@ -66,11 +66,11 @@ fn a_controller_that_takes_over_takes_no_slots_from_holders() {
         memory: MemoryBounds::default(),
     });
     let mut held = BTreeSet::new();
-    for (kind, word) in [
+    for (kind, kind_name) in [
         (LimitKind::Limit, "ConcurrencyLimit"),
         (LimitKind::Lock, "Lock"),
     ] {
-        for object in objects(word) {
+        for object in objects(kind_name) {
             let limit = limit(kind, read(&object));
             let status = limit.status.read().unwrap();
             held.extend(
@@ -88,8 +88,8 @@ fn a_controller_that_takes_over_takes_no_slots_from_holders() {
     assert!(epoch > Epoch(1), "the fixture has a previous leader");
     ledger.handle(now(1), Command::Lead { epoch });
     for summary in ledger.limits() {
-        let is_aside = summary.key.name.as_str() == "aside";
-        assert_eq!(summary.quarantined, is_aside, "{}", summary.key);
+        let is_quarantined = summary.key.name.as_str() == "aside";
+        assert_eq!(summary.quarantined, is_quarantined, "{}", summary.key);
     }
     let mut holders: BTreeSet<Uid> = held.iter().map(|(_, uid)| uid.clone()).collect();
     holders.retain(|uid| requests().iter().any(|it| it.uid == *uid));

@@ -21,7 +21,7 @@ use crate::api::status::LockMode;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
     Amount, Attempt, ClaimAction, ClaimPhase, Condition, Decay, Epoch, GrantedLease, HolderKind,
-    Lease, Level, LimitKey, LimitKind, LimitState, Micros, RevokeReason, Span, Terms, Token,
+    Lease, LeaseTerms, Level, LimitKey, LimitKind, LimitState, Micros, RevokeReason, Span, Token,
 };
 
 /// Fields that the first version drops as unknown, each with the reason why that is harmless.
@@ -37,7 +37,7 @@ const DROPPED: [(&str, &str); 2] = [
 ];
 
 /// Returns the first version's schema for a kind.
-fn first(plural: &str) -> Value {
+fn first_version_schema(plural: &str) -> Value {
     let text = match plural {
         "concurrencylimits" => {
             include_str!("../../../tests/earlier/4aa6088/crds/concurrencylimits.yaml")
@@ -50,28 +50,28 @@ fn first(plural: &str) -> Value {
 }
 
 /// Returns the parts of `value` that a reader with this schema would reject or drop.
-fn misread(path: &str, schema: &Value, value: &Value) -> Vec<String> {
+fn incompatibilities(path: &str, schema: &Value, value: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let mut wrong = |what: String| found.push(format!("{path} {what}: {value}"));
-    let within = |size: f64, least: &str, most: &str| {
-        schema[least].as_f64().is_none_or(|it| size >= it)
-            && schema[most].as_f64().is_none_or(|it| size <= it)
+    let within = |size: f64, min_key: &str, max_key: &str| {
+        schema[min_key].as_f64().is_none_or(|it| size >= it)
+            && schema[max_key].as_f64().is_none_or(|it| size <= it)
     };
-    let is_fine = match (schema["type"].as_str().unwrap(), value) {
+    let is_valid = match (schema["type"].as_str().unwrap(), value) {
         ("object", Value::Object(_)) | ("boolean", Value::Bool(_)) => true,
         ("array", Value::Array(items)) => within(items.len() as f64, "minItems", "maxItems"),
         ("string", Value::String(text)) => {
             let size = text.chars().count() as f64;
-            let words = schema["enum"].as_array();
+            let variants = schema["enum"].as_array();
             within(size, "minLength", "maxLength")
-                && words.is_none_or(|words| words.contains(value))
+                && variants.is_none_or(|variants| variants.contains(value))
         }
         ("integer", Value::Number(number)) => {
             number.is_i64() && within(number.as_f64().unwrap(), "minimum", "maximum")
         }
         _ => false,
     };
-    if !is_fine {
+    if !is_valid {
         wrong("cannot be read".to_owned());
     }
     for name in schema["required"].as_array().into_iter().flatten() {
@@ -85,14 +85,18 @@ fn misread(path: &str, schema: &Value, value: &Value) -> Vec<String> {
         let path = format!("{path}.{name}");
         let others = &schema["additionalProperties"];
         match schema["properties"].get(name) {
-            Some(schema) => found.extend(misread(&path, schema, inner)),
-            None if others.is_object() => found.extend(misread(&path, others, inner)),
+            Some(schema) => found.extend(incompatibilities(&path, schema, inner)),
+            None if others.is_object() => found.extend(incompatibilities(&path, others, inner)),
             None if DROPPED.iter().any(|(known, _)| *known == path) => {}
             None => found.push(format!("{path} is dropped")),
         }
     }
     for inner in value.as_array().into_iter().flatten() {
-        found.extend(misread(&format!("{path}[]"), &schema["items"], inner));
+        found.extend(incompatibilities(
+            &format!("{path}[]"),
+            &schema["items"],
+            inner,
+        ));
     }
     found
 }
@@ -175,7 +179,7 @@ fn a_status_of_format_1_is_read_by_the_first_version() {
         (LimitKind::Limit, "concurrencylimits", slots),
         (LimitKind::Lock, "locks", locks),
     ] {
-        let schema = &first(plural)["status"];
+        let schema = &first_version_schema(plural)["status"];
         let leases = amounts.iter().flat_map(|it| [lease(*it), full(*it)]);
         for state in [state(kind, leases.collect()), LimitState::default()] {
             assert!(
@@ -183,8 +187,8 @@ fn a_status_of_format_1_is_read_by_the_first_version() {
                 "other states are written in a later format"
             );
             let status = status_json(kind, &state, &"ns".into());
-            let misread = misread(plural, schema, &status);
-            assert!(misread.is_empty(), "{misread:#?}");
+            let incompatibilities = incompatibilities(plural, schema, &status);
+            assert!(incompatibilities.is_empty(), "{incompatibilities:#?}");
         }
     }
 }
@@ -196,20 +200,23 @@ fn the_first_version_can_read_all_leases_except_those_of_jobs() {
         ..lease(Amount::Slots(2))
     };
     let path = "concurrencylimits";
-    let schema = &first(path)["status"];
-    let misread = |leases| {
+    let schema = &first_version_schema(path)["status"];
+    let incompatibilities = |leases| {
         let state = state(LimitKind::Limit, leases);
         let status = status_json(LimitKind::Limit, &state, &"ns".into());
-        (state.schema, misread(path, schema, &status))
+        (state.schema, incompatibilities(path, schema, &status))
     };
-    let (format, mut found) = misread(vec![lease(Amount::Slots(1)), job]);
+    let (format, mut found) = incompatibilities(vec![lease(Amount::Slots(1)), job]);
     found.sort();
     // The first version quarantines the limit, whether it checks the format number or the leases.
     let wrong =
         ["adopted", "leases"].map(|list| format!("{path}.{list}[].kind cannot be read: \"Job\""));
     assert_eq!((format, found), (2, wrong.to_vec()));
     // Once the Job has finished, the first version can read the limit again.
-    assert_eq!(misread(vec![lease(Amount::Slots(1))]), (1, Vec::new()));
+    assert_eq!(
+        incompatibilities(vec![lease(Amount::Slots(1))]),
+        (1, Vec::new())
+    );
 }
 
 #[test]
@@ -247,10 +254,10 @@ fn a_claim_is_read_by_the_first_version() {
         },
         release: false,
     };
-    let schema = first("slotclaims");
+    let schema = first_version_schema("slotclaims");
     for spec in [spec, SlotClaimSpec::default()] {
-        let misread = misread("spec", &schema["spec"], &json!(spec));
-        assert!(misread.is_empty(), "{misread:#?}");
+        let incompatibilities = incompatibilities("spec", &schema["spec"], &json!(spec));
+        assert!(incompatibilities.is_empty(), "{incompatibilities:#?}");
     }
     for action in actions() {
         // Some patches write only part of the status, so apply the operations to build one.
@@ -264,8 +271,8 @@ fn a_claim_is_read_by_the_first_version() {
                 PatchOperation::Test { .. } | PatchOperation::Remove { .. } => {}
             }
         }
-        let misread = misread("status", &schema["status"], &status);
-        assert!(misread.is_empty(), "{misread:#?}");
+        let incompatibilities = incompatibilities("status", &schema["status"], &status);
+        assert!(incompatibilities.is_empty(), "{incompatibilities:#?}");
     }
 }
 
@@ -280,7 +287,7 @@ fn actions() -> Vec<ClaimAction> {
             amount,
             token: Token(9),
         }],
-        terms: Terms {
+        terms: LeaseTerms {
             lease: Span::seconds(60),
             lock_delay: Span::seconds(5),
         },
@@ -326,10 +333,10 @@ fn actions() -> Vec<ClaimAction> {
 
 #[test]
 fn the_check_finds_what_the_first_version_cannot_read() {
-    let schema = &first("concurrencylimits")["status"];
+    let schema = &first_version_schema("concurrencylimits")["status"];
     let bad = json!({"schema": 1, "colour": "red", "leases": [{"uid": "u", "kind": "Job", "slots": 1, "token": "x",
         "grantedAt": "2026-11-21T10:00:00Z"}]});
-    let found = misread("status", schema, &bad);
+    let found = incompatibilities("status", schema, &bad);
     let starts = [
         "status.colour is dropped",
         "status.leases[] lacks name",

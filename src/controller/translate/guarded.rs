@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 /// The subset of an object that the controller deserializes.
 pub(crate) trait Wire: DeserializeOwned {
     /// The kind's name, for messages.
-    const WORD: &'static str;
+    const KIND_NAME: &'static str;
 
     fn metadata(&self) -> &MetaWire;
 }
@@ -42,14 +42,14 @@ pub(crate) struct MetaWire {
 
 /// An object from a list or watch, which may have failed to parse.
 #[derive(Clone, Debug)]
-pub(crate) struct Guarded<T> {
+pub(crate) struct ParseGuard<T> {
     /// The metadata that a watcher needs to continue: name, namespace and version.
     meta: ObjectMeta,
     /// The object, or the parse error.
     read: Result<T, String>,
 }
 
-impl<T: Wire> Guarded<T> {
+impl<T: Wire> ParseGuard<T> {
     /// Returns the object if it was parsed successfully.
     pub(in crate::controller) fn peek(&self) -> Option<&T> {
         self.read.as_ref().ok()
@@ -60,13 +60,13 @@ impl<T: Wire> Guarded<T> {
         let text = |part: Option<String>| part.unwrap_or_default();
         let (namespace, name) = (text(self.meta.namespace), text(self.meta.name));
         self.read.map_err(|why| {
-            let word = T::WORD;
-            format!("skipping invalid {word} {namespace}/{name}: {why}")
+            let kind = T::KIND_NAME;
+            format!("skipping invalid {kind} {namespace}/{name}: {why}")
         })
     }
 }
 
-impl<'de, T: Wire> Deserialize<'de> for Guarded<T> {
+impl<'de, T: Wire> Deserialize<'de> for ParseGuard<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         struct MetaOnly {
@@ -74,18 +74,18 @@ impl<'de, T: Wire> Deserialize<'de> for Guarded<T> {
         }
         let text = Box::<RawValue>::deserialize(deserializer)?;
         let (meta, read) = match serde_json::from_str::<T>(text.get()) {
-            Ok(object) => (short(object.metadata()), Ok(object)),
+            Ok(object) => (watcher_metadata(object.metadata()), Ok(object)),
             Err(error) => {
                 let MetaOnly { metadata } =
                     serde_json::from_str(text.get()).map_err(serde::de::Error::custom)?;
-                (short(&metadata), Err(error.to_string()))
+                (watcher_metadata(&metadata), Err(error.to_string()))
             }
         };
         Ok(Self { meta, read })
     }
 }
 
-fn short(meta: &MetaWire) -> ObjectMeta {
+fn watcher_metadata(meta: &MetaWire) -> ObjectMeta {
     let text = |part: &String| (!part.is_empty()).then(|| part.clone());
     ObjectMeta {
         name: text(&meta.name),
@@ -95,7 +95,7 @@ fn short(meta: &MetaWire) -> ObjectMeta {
     }
 }
 
-impl<T> Resource for Guarded<T> {
+impl<T> Resource for ParseGuard<T> {
     type DynamicType = ApiResource;
     type Scope = DynamicResourceScope;
 
@@ -150,10 +150,11 @@ mod tests {
             "apiVersion": "v1", "kind": "PodList", "metadata": {"resourceVersion": "9"},
             "items": [manifest("good", &json!({})), manifest("bad", &json!(7))],
         });
-        let list: ObjectList<Guarded<PodWire>> = serde_json::from_str(&list.to_string()).unwrap();
+        let list: ObjectList<ParseGuard<PodWire>> =
+            serde_json::from_str(&list.to_string()).unwrap();
         assert!(list.items[0].clone().read().is_ok());
-        let told = list.items[1].clone().read().unwrap_err();
-        assert!(told.contains("skipping invalid pod ns/bad"), "{told}");
+        let error = list.items[1].clone().read().unwrap_err();
+        assert!(error.contains("skipping invalid pod ns/bad"), "{error}");
     }
 
     #[test]
@@ -162,7 +163,7 @@ mod tests {
         // Use the API server's field order, with `type` first.
         let text = format!(r#"{{"type":"MODIFIED","object":{}}}"#, event["object"]);
         let WatchEvent::Modified(pod) =
-            serde_json::from_str::<WatchEvent<Guarded<PodWire>>>(&text).unwrap()
+            serde_json::from_str::<WatchEvent<ParseGuard<PodWire>>>(&text).unwrap()
         else {
             panic!("unexpected event type")
         };

@@ -13,12 +13,12 @@ use serde_json::json;
 
 use super::guarded::{MetaWire, Wire};
 use super::patch::{add, annotation_path, optional, record, request_tests, test};
-use super::pod::{asks, carried};
+use super::pod::{from_metadata, has_request};
 use crate::api::names;
 use crate::controller::transport::PatchOperation;
 use crate::ledger::{
-    Ask, Attempt, Containers, Gates, JobView, OpenGate, PodPhase, Progress, RequestAction,
-    RequestView, Wants,
+    Ask, Attempt, Containers, Gates, JobView, OpenGate, ParsedRequest, PodPhase, Progress,
+    RequestAction, RequestView,
 };
 
 /// The subset of a Job that the controller deserializes.
@@ -31,7 +31,7 @@ pub struct JobWire {
 }
 
 impl Wire for JobWire {
-    const WORD: &'static str = "job";
+    const KIND_NAME: &'static str = "job";
 
     fn metadata(&self) -> &MetaWire {
         &self.metadata
@@ -85,7 +85,7 @@ struct JobConditionWire {
 
 /// Another controller that suspends and resumes a Job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Starter {
+pub(crate) enum ExternalController {
     /// Kueue, identified by a label on the Job.
     Kueue,
     /// The Job's owner. CronJobs are excluded because they never suspend or resume the Jobs they
@@ -133,33 +133,34 @@ impl JobWire {
     }
 
     /// Returns the other controller that suspends and resumes this Job, if any.
-    pub(crate) fn starter(&self) -> Option<Starter> {
+    pub(crate) fn external_controller(&self) -> Option<ExternalController> {
         let mut owners = self.metadata.owner_references.iter();
         let owner = owners.find(|it| it.controller == Some(true));
         let is_cron = |owner: &k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference| {
             owner.kind == "CronJob" && owner.api_version.starts_with("batch/")
         };
         if self.metadata.labels.contains_key(names::KUEUE_QUEUE) {
-            Some(Starter::Kueue)
+            Some(ExternalController::Kueue)
         } else {
             owner
                 .filter(|owner| !is_cron(owner))
-                .map(|_| Starter::Owner)
+                .map(|_| ExternalController::Owner)
         }
     }
 
     /// Returns why this Job does not request slots as a whole, or `None` if it does.
     pub fn left_alone(&self) -> Option<LeftAlone> {
-        if !asks(&self.metadata.annotations) {
+        if !has_request(&self.metadata.annotations) {
             return Some(LeftAlone::AsksNothing);
         }
-        if asks(&self.spec.template.metadata.annotations) {
+        if has_request(&self.spec.template.metadata.annotations) {
             return Some(LeftAlone::TemplateAsks);
         }
-        self.starter().map(|starter| match starter {
-            Starter::Kueue => LeftAlone::Kueue,
-            Starter::Owner => LeftAlone::Owned,
-        })
+        self.external_controller()
+            .map(|external_controller| match external_controller {
+                ExternalController::Kueue => LeftAlone::Kueue,
+                ExternalController::Owner => LeftAlone::Owned,
+            })
     }
 
     /// Returns whether the Job is running but has never had a pod.
@@ -171,38 +172,38 @@ impl JobWire {
             status.succeeded,
             status.failed,
         ];
-        let wants_some = !self.spec.suspend && self.spec.parallelism != Some(0);
-        wants_some && pods == [0; 4] && !self.has_ended()
+        let expects_pods = !self.spec.suspend && self.spec.parallelism != Some(0);
+        expects_pods && pods == [0; 4] && !self.is_finished()
     }
 
-    fn has_ended(&self) -> bool {
-        let ends = |it: &JobConditionWire| {
+    fn is_finished(&self) -> bool {
+        let is_terminal = |it: &JobConditionWire| {
             matches!(it.kind.as_str(), "Complete" | "Failed") && it.status == "True"
         };
-        self.status.conditions.iter().any(ends)
+        self.status.conditions.iter().any(is_terminal)
     }
 }
 
 /// Converts a Job to a request. `own_priority` is the priority from its pods' PriorityClass.
 pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> RequestView {
-    let view = carried(&wire.metadata, own_priority, priority_max);
+    let view = from_metadata(&wire.metadata, own_priority, priority_max);
     let is_left_alone = wire.left_alone().is_some();
-    let is_told = wire.metadata.annotations.contains_key(names::GRANTED);
+    let has_grant_record = wire.metadata.annotations.contains_key(names::GRANTED);
     let suspended = wire.spec.suspend;
     // A Job that was started manually and then suspended holds its slots until its pods terminate.
     let has_pods = wire.status.active > 0 || wire.status.terminating > 0;
-    let waits = suspended && !has_pods;
+    let is_waiting = suspended && !has_pods;
     let failing =
         !suspended && view.attempt == Some(Attempt::TimedOut) && wire.spec.parallelism == Some(0);
-    let is_gated = !is_left_alone && !is_told && (waits || failing);
+    let is_gated = !is_left_alone && !has_grant_record && (is_waiting || failing);
     let ask = if is_left_alone {
-        Ask::Wants(Wants::default())
+        Ask::Wants(ParsedRequest::default())
     } else if wire.spec.manual_selector {
         Ask::Bad(MANUAL_SELECTOR.into())
     } else {
         view.ask
     };
-    let progress = match wire.has_ended() {
+    let progress = match wire.is_finished() {
         true => Progress {
             phase: PodPhase::Terminal,
             containers: Containers::AllTerminated,
@@ -234,12 +235,12 @@ const MANUAL_SELECTOR: &str = "a Job with spec.manualSelector cannot request slo
 /// These patches test that the Job has no grant record, because a granted Job that a user has
 /// suspended is otherwise indistinguishable from a waiting one.
 pub(super) fn job_operations(action: &RequestAction) -> Option<Vec<PatchOperation>> {
-    let still_waits = [
+    let still_waiting = [
         test(&annotation_path(names::GRANTED), json!(null)),
         test("/spec/suspend", json!(true)),
     ];
     let attempt = annotation_path(names::ATTEMPT);
-    let mut operations = Vec::from(still_waits);
+    let mut operations = Vec::from(still_waiting);
     match action {
         RequestAction::OpenGate(opening) => operations.extend(resume(opening)),
         RequestAction::RaiseAttempt { from, to, .. } => {
@@ -292,16 +293,19 @@ mod tests {
 
     #[test]
     fn a_suspended_job_waits_until_it_is_resumed_or_has_a_record() {
-        let waits = read(|_| {});
-        assert!(!waits.is_gate_open() && waits.priority == 5);
+        let is_waiting = read(|_| {});
+        assert!(!is_waiting.is_gate_open() && is_waiting.priority == 5);
         assert!(read(|job| job["spec"]["suspend"] = false.into()).is_gate_open());
         let suspended = read(|job| {
             let record = r#"{"attempt":0,"leases":[]}"#;
             job["metadata"]["annotations"]["sluice.dev/granted"] = record.into();
         });
         assert!(suspended.is_gate_open() && suspended.job.unwrap().suspended);
-        let by_hand = read(|job| job["status"]["terminating"] = 1.into());
-        assert!(by_hand.is_gate_open(), "its pods are still terminating");
+        let started_manually = read(|job| job["status"]["terminating"] = 1.into());
+        assert!(
+            started_manually.is_gate_open(),
+            "its pods are still terminating"
+        );
     }
 
     #[test]
@@ -341,15 +345,15 @@ mod tests {
 
     #[test]
     fn a_job_that_timed_out_keeps_its_gate_while_it_fails() {
-        let given_up = |parallelism: i32| {
+        let timed_out = |parallelism: i32| {
             read(|job| {
                 job["metadata"]["annotations"]["sluice.dev/attempt"] = "timed-out".into();
                 job["spec"] = json!({"suspend": false, "parallelism": parallelism});
             })
         };
-        let failing = given_up(0);
+        let failing = timed_out(0);
         assert!(!failing.is_gate_open() && failing.job.unwrap().failing);
-        assert!(given_up(1).is_gate_open(), "the user changed parallelism");
+        assert!(timed_out(1).is_gate_open(), "the user changed parallelism");
     }
 
     /// `tests/it/policies/jobs.rs` runs the same cases against the admission policies and the

@@ -13,7 +13,9 @@ use super::pod::version;
 use super::status;
 use crate::api::names;
 use crate::convert::{limit_spec, lock_spec};
-use crate::ledger::{LimitKey, LimitKind, LimitObject, Micros, Name, Outside, Owner, Parsed, Uid};
+use crate::ledger::{
+    ExternalUsage, LimitKey, LimitKind, LimitObject, Micros, Name, Owner, Parsed, Uid,
+};
 
 /// Maximum number of uids read from the release annotation.
 pub(crate) const RELEASES_MAX: usize = 1_000;
@@ -31,7 +33,7 @@ pub(crate) struct LimitWire {
 }
 
 impl Wire for LimitWire {
-    const WORD: &'static str = "limit or lock";
+    const KIND_NAME: &'static str = "limit or lock";
 
     fn metadata(&self) -> &MetaWire {
         &self.metadata
@@ -51,11 +53,11 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
     let spec = wire.spec.as_ref().map_or("null", |it| it.get());
     let status = wire.status.as_ref().map_or("null", |it| it.get());
     let namespace: Name = meta.namespace.as_str().into();
-    let (outside, unreadable) = match outside(&meta) {
+    let (outside, usage_error) = match outside(&meta) {
         Ok(outside) => (outside, None),
         Err(why) => (None, Some(why)),
     };
-    let readable = |spec| unreadable.map_or(spec, |why| Parsed::Broken(why.into()));
+    let readable = |spec| usage_error.map_or(spec, |why| Parsed::Broken(why.into()));
     LimitObject {
         key: LimitKey::new(kind, namespace.clone(), meta.name.as_str().into()),
         uid: meta.uid.as_str().into(),
@@ -63,24 +65,26 @@ pub(crate) fn limit_of(kind: LimitKind, wire: LimitWire) -> LimitObject {
         generation: meta.generation,
         deleting: meta.deletion_timestamp.is_some(),
         spec: readable(match kind {
-            LimitKind::Limit => part(
+            LimitKind::Limit => to_parsed(
                 serde_json::from_str(spec)
                     .map_err(text)
                     .and_then(limit_spec),
             ),
-            LimitKind::Lock => part(serde_json::from_str(spec).map_err(text).and_then(lock_spec)),
+            LimitKind::Lock => {
+                to_parsed(serde_json::from_str(spec).map_err(text).and_then(lock_spec))
+            }
         }),
-        status: part(status::read(kind, status, &namespace).map(Arc::new)),
+        status: to_parsed(status::read(kind, status, &namespace).map(Arc::new)),
         owner: owner(&meta),
         released: released(&meta),
-        set_aside: set_aside(&meta),
+        set_aside: quarantine_reason(&meta),
         outside,
     }
 }
 
-fn part<T>(read: Result<T, String>) -> Parsed<T> {
+fn to_parsed<T>(read: Result<T, String>) -> Parsed<T> {
     match read {
-        Ok(part) => Parsed::Read(part),
+        Ok(to_parsed) => Parsed::Read(to_parsed),
         Err(why) => Parsed::Broken(why.into()),
     }
 }
@@ -112,32 +116,32 @@ fn owner(meta: &MetaWire) -> Option<Owner> {
 }
 
 /// Returns the operator's quarantine reason, truncated for display.
-fn set_aside(meta: &MetaWire) -> Option<Arc<str>> {
-    let said = meta.annotations.get(names::QUARANTINE)?;
-    let shown: String = said.chars().take(QUARANTINE_CHARS_MAX).collect();
-    Some(if shown.is_empty() {
+fn quarantine_reason(meta: &MetaWire) -> Option<Arc<str>> {
+    let reason = meta.annotations.get(names::QUARANTINE)?;
+    let truncated: String = reason.chars().take(QUARANTINE_CHARS_MAX).collect();
+    Some(if truncated.is_empty() {
         "no reason given".into()
     } else {
-        shown.into()
+        truncated.into()
     })
 }
 
 /// Parses the reported usage outside Sluice. An invalid value is an error, and must not count as 0.
-fn outside(meta: &MetaWire) -> Result<Option<Outside>, String> {
+fn outside(meta: &MetaWire) -> Result<Option<ExternalUsage>, String> {
     let Some(text) = meta.annotations.get(names::OUTSIDE) else {
         return Ok(None);
     };
     let read = text.split_once(' ').and_then(|(units, counted_at)| {
         let counted_at: Timestamp = counted_at.trim().parse().ok()?;
-        Some(Outside {
+        Some(ExternalUsage {
             units: units.parse::<u32>().ok()?.into(),
             counted_at: Micros(u64::try_from(counted_at.as_microsecond()).ok()?),
         })
     });
-    let shown: String = text.chars().take(QUARANTINE_CHARS_MAX).collect();
+    let truncated: String = text.chars().take(QUARANTINE_CHARS_MAX).collect();
     read.map(Some).ok_or_else(|| {
         format!(
-            "invalid {} annotation {shown:?}: expected a number and a timestamp, such as \"18 2026-12-23T19:30:00Z\"",
+            "invalid {} annotation {truncated:?}: expected a number and a timestamp, such as \"18 2026-12-23T19:30:00Z\"",
             names::OUTSIDE
         )
     })
@@ -193,8 +197,8 @@ mod tests {
         assert!(why.contains("many"), "{why}");
         assert_eq!(object.status, Parsed::Read(Default::default()));
         assert_eq!(object.released, ["a".into(), "b".into()].into());
-        let said = object.set_aside.unwrap();
-        assert_eq!(said.chars().count(), QUARANTINE_CHARS_MAX);
+        let reason = object.set_aside.unwrap();
+        assert_eq!(reason.chars().count(), QUARANTINE_CHARS_MAX);
     }
 
     #[test]

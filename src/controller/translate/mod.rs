@@ -17,9 +17,9 @@ mod status;
 pub use child::{child_manifest, child_patch};
 pub(crate) use claim::ahead_operation;
 pub use claim::claim;
-pub(crate) use guarded::Guarded;
+pub(crate) use guarded::ParseGuard;
 #[cfg(feature = "cli")]
-pub(crate) use job::Starter;
+pub(crate) use job::ExternalController;
 pub use job::{JobWire, LeftAlone, job};
 #[cfg(feature = "cli")]
 pub(crate) use limit::RELEASES_MAX;
@@ -29,7 +29,7 @@ pub(crate) use limit::{LimitWire, limit_of};
 pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};
 pub use pod::pod;
-pub(crate) use pod::{asks, is_managed};
+pub(crate) use pod::{has_request, is_managed};
 #[cfg(feature = "cli")]
 pub(crate) use pod_wire::PodStatusWire;
 pub use pod_wire::PodWire;

@@ -19,12 +19,12 @@ use crate::ledger::{
 pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>) {
     let mut operations = vec![test("/metadata/uid", json!(patch.uid.as_str()))];
     if patch.kind == HolderKind::Job
-        && let Some(of_job) = job_operations(&patch.action)
+        && let Some(job_ops) = job_operations(&patch.action)
     {
-        operations.extend(of_job);
+        operations.extend(job_ops);
         return (Subresource::Main, operations);
     }
-    let part = match &patch.action {
+    let subresource = match &patch.action {
         RequestAction::OpenGate(opening) => {
             operations.extend(open_gate_operations(opening, &patch.namespace));
             Subresource::Main
@@ -39,9 +39,9 @@ pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>)
         }
         RequestAction::StripFinalizer { finalizers } => {
             let all = finalizers.iter().map(Name::as_str);
-            let left = all.clone().filter(|name| *name != names::FINALIZER);
+            let remaining = all.clone().filter(|name| *name != names::FINALIZER);
             operations.push(test("/metadata/finalizers", all.collect()));
-            operations.push(add("/metadata/finalizers", left.collect()));
+            operations.push(add("/metadata/finalizers", remaining.collect()));
             Subresource::Main
         }
         RequestAction::Label { labelled: true } => {
@@ -76,7 +76,7 @@ pub fn request_patch(patch: &RequestPatch) -> (Subresource, Vec<PatchOperation>)
             Subresource::Status
         }
     };
-    (part, operations)
+    (subresource, operations)
 }
 
 /// Returns `test` operations for every part of the request on which the grant was based.

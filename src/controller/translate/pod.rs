@@ -14,7 +14,7 @@ use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout
 use crate::api::{names, request};
 use crate::ledger::{
     Amount, Ask, Attempt, Gates, Granted, GrantedLease, LimitKey, LimitKind, Mention, Micros, Name,
-    Progress, RequestText, RequestView, Span, Token, Version, Wants,
+    ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
 };
 
 /// Converts a pod to a request. `priority_max` is the highest priority that an annotation can
@@ -29,20 +29,20 @@ pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
             .node_name
             .filter(|node| !node.is_empty())
             .map(Name::from),
-        ..carried(&wire.metadata, own_priority, priority_max)
+        ..from_metadata(&wire.metadata, own_priority, priority_max)
     }
 }
 
 /// Builds a request from the metadata of a pod or Job. The caller fills in the gates and the
 /// termination state.
-pub(super) fn carried(
+pub(super) fn from_metadata(
     meta: &MetaWire,
     own_priority: i32,
     priority_max: Option<i32>,
 ) -> RequestView {
     let annotations = &meta.annotations;
     let namespace: Name = meta.namespace.as_str().into();
-    let raw = |key: &str| annotations.get(key).map(|text| kept(text));
+    let raw = |key: &str| annotations.get(key).map(|text| truncate_annotation(text));
     let text = RequestText {
         slots: raw(names::SLOTS),
         locks: raw(names::LOCKS),
@@ -51,7 +51,7 @@ pub(super) fn carried(
         attempt: raw(names::ATTEMPT),
     };
     let spec = request::parse(annotations);
-    let asked = spec.as_ref().ok().and_then(|spec| spec.as_ref()?.priority);
+    let requested = spec.as_ref().ok().and_then(|spec| spec.as_ref()?.priority);
     let ask = match spec {
         Ok(Some(spec)) => Ask::Wants(wants(&spec, &namespace)),
         Ok(None) => Ask::Bad(
@@ -65,7 +65,7 @@ pub(super) fn carried(
         name: meta.name.as_str().into(),
         version: version(&meta.resource_version),
         arrival: arrival(meta.creation_timestamp.as_ref()),
-        priority: effective_priority(own_priority, asked, priority_max),
+        priority: effective_priority(own_priority, requested, priority_max),
         ask,
         labels: Arc::new(labels(meta)),
         managed: is_managed(&meta.labels),
@@ -88,9 +88,9 @@ pub(super) fn carried(
 
 /// Returns a request's priority. An annotation can lower the PriorityClass value freely, but can
 /// raise it only up to the operator's maximum.
-pub(super) fn effective_priority(own: i32, asked: Option<i32>, most: Option<i32>) -> i32 {
-    match asked {
-        Some(asked) => asked.min(own.max(most.unwrap_or(own))),
+pub(super) fn effective_priority(own: i32, requested: Option<i32>, max: Option<i32>) -> i32 {
+    match requested {
+        Some(requested) => requested.min(own.max(max.unwrap_or(own))),
         None => own,
     }
 }
@@ -98,7 +98,7 @@ pub(super) fn effective_priority(own: i32, asked: Option<i32>, most: Option<i32>
 /// Truncates an oversized annotation so that a tenant cannot pin 256 KiB in memory.
 ///
 /// Such an annotation is never granted, so its prefix and length are enough to detect a change.
-fn kept(text: &str) -> Name {
+fn truncate_annotation(text: &str) -> Name {
     if text.len() <= request::MAX_ANNOTATION_BYTES {
         return text.into();
     }
@@ -127,7 +127,7 @@ pub(crate) fn is_managed(labels: &BTreeMap<String, String>) -> bool {
 }
 
 /// Returns whether `annotations` request slots or locks.
-pub(crate) fn asks(annotations: &BTreeMap<String, String>) -> bool {
+pub(crate) fn has_request(annotations: &BTreeMap<String, String>) -> bool {
     let mut keys = names::ASKING_ANNOTATIONS.iter();
     keys.any(|key| annotations.contains_key(*key))
 }
@@ -144,12 +144,12 @@ fn attempt(text: Option<&Name>) -> Option<Attempt> {
 fn gates(gates: &[GateWire]) -> Gates {
     let ours = gates.iter().position(|gate| gate.name == names::GATE);
     Gates {
-        ours: ours.and_then(|place| u32::try_from(place).ok()),
+        ours: ours.and_then(|index| u32::try_from(index).ok()),
         others: gates.len() > usize::from(ours.is_some()),
     }
 }
 
-fn wants(spec: &RequestSpec, namespace: &Name) -> Wants {
+fn wants(spec: &RequestSpec, namespace: &Name) -> ParsedRequest {
     let mentions = spec.mentions.iter().map(|mention| Mention {
         limit: LimitKey::new(
             limit_kind(mention.kind()),
@@ -161,7 +161,7 @@ fn wants(spec: &RequestSpec, namespace: &Name) -> Wants {
         ),
         amount: amount(mention.amount),
     });
-    Wants {
+    ParsedRequest {
         mentions: mentions.collect(),
         ignore_missing: spec.if_missing == IfMissing::Ignore,
         timeout: spec

@@ -9,7 +9,7 @@ use crate::ledger::{Containers, PodPhase, Progress};
 
 /// Prefix of the status message of a pod that the kubelet did not admit. Such a pod has no
 /// container statuses.
-const REFUSED: &str = "Pod was rejected: ";
+const REJECTED_PREFIX: &str = "Pod was rejected: ";
 
 /// Extracts the termination state from a pod's status.
 pub(super) fn progress(pod: &PodWire) -> Progress {
@@ -38,15 +38,15 @@ fn containers(pod: &PodWire) -> Containers {
         .chain(&status.ephemeral_container_statuses);
     let message = status.message.as_deref().unwrap_or_default();
     let torn_down = is_torn_down(pod);
-    let is_over = |container: &ContainerStatusWire| {
+    let is_terminated = |container: &ContainerStatusWire| {
         let state = &container.state;
         state.terminated.is_some() || torn_down && state.running.is_none()
     };
-    if reported == 0 && message.starts_with(REFUSED) {
+    if reported == 0 && message.starts_with(REJECTED_PREFIX) {
         Containers::Refused
     } else if reported == 0 {
         Containers::Unreported
-    } else if reported >= pod.spec.containers.len() && all.all(is_over) {
+    } else if reported >= pod.spec.containers.len() && all.all(is_terminated) {
         Containers::AllTerminated
     } else {
         Containers::SomeNotTerminated
@@ -103,7 +103,7 @@ mod tests {
         progress(&serde_json::from_value(pod).unwrap())
     }
 
-    fn over() -> Value {
+    fn terminated() -> Value {
         json!([{"name": "c", "state": {"terminated": {"exitCode": 1}}}])
     }
 
@@ -128,7 +128,7 @@ mod tests {
     fn reads_what_a_kubelet_says_of_containers() {
         let cases = [
             (
-                json!({"containerStatuses": over()}),
+                json!({"containerStatuses": terminated()}),
                 Containers::AllTerminated,
             ),
             (
@@ -152,7 +152,7 @@ mod tests {
         };
         let ended = conditions("PodFailed", false);
         assert_eq!(
-            initializing(ended.clone(), over()),
+            initializing(ended.clone(), terminated()),
             Containers::AllTerminated
         );
         assert_eq!(
@@ -166,11 +166,11 @@ mod tests {
             conditions("ContainersNotReady", false),
             json!([]),
         ] {
-            let found = initializing(conditions.clone(), over());
+            let found = initializing(conditions.clone(), terminated());
             assert_eq!(found, Containers::SomeNotTerminated, "{conditions}");
         }
         let debugged = json!({"phase": "Succeeded", "conditions": conditions("PodCompleted", false),
-            "containerStatuses": over(), "ephemeralContainerStatuses": waiting("ImagePullBackOff")});
+            "containerStatuses": terminated(), "ephemeralContainerStatuses": waiting("ImagePullBackOff")});
         assert_eq!(read(debugged).containers, Containers::AllTerminated);
     }
 
@@ -179,15 +179,20 @@ mod tests {
         use Containers::{AllTerminated, SomeNotTerminated};
         let deleted = |grace: u32| json!({"generation": 3, "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace});
         let cases = [
-            (deleted(30), Some(3), over(), AllTerminated),
+            (deleted(30), Some(3), terminated(), AllTerminated),
             (deleted(30), Some(3), running(), SomeNotTerminated),
             // The report predates the deletion, so the kubelet may have started containers since.
-            (deleted(30), Some(2), over(), SomeNotTerminated),
-            (deleted(0), Some(2), over(), SomeNotTerminated),
-            (json!({"generation": 3}), Some(3), over(), SomeNotTerminated),
+            (deleted(30), Some(2), terminated(), SomeNotTerminated),
+            (deleted(0), Some(2), terminated(), SomeNotTerminated),
+            (
+                json!({"generation": 3}),
+                Some(3),
+                terminated(),
+                SomeNotTerminated,
+            ),
             // Kubelets before 1.34.
-            (deleted(30), None, over(), SomeNotTerminated),
-            (deleted(0), None, over(), AllTerminated),
+            (deleted(30), None, terminated(), SomeNotTerminated),
+            (deleted(0), None, terminated(), AllTerminated),
             (deleted(0), None, running(), SomeNotTerminated),
         ];
         for (metadata, observed, init, expected) in cases {

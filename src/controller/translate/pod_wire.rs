@@ -33,7 +33,7 @@ impl PodWire {
 }
 
 impl Wire for PodWire {
-    const WORD: &'static str = "pod";
+    const KIND_NAME: &'static str = "pod";
 
     fn metadata(&self) -> &MetaWire {
         &self.metadata

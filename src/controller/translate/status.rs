@@ -20,8 +20,8 @@ use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, decay};
 use crate::ledger::bounds::STATUS_SCHEMA;
 use crate::ledger::{
-    Amount, Attempt, Batch, Condition, Decay, Epoch, Extra, HolderKind, Lease, Level, LimitKind,
-    LimitState, LimitWords, Micros, Name, StatusWrite, Token, later_format,
+    Amount, Attempt, Batch, Condition, Decay, Epoch, Extra, HolderKind, Lease, Level,
+    LimitConditions, LimitKind, LimitState, Micros, Name, StatusWrite, Token, later_format,
 };
 
 /// The encoding of the `timed-out` attempt in a lease. Greater than every numbered attempt.
@@ -30,7 +30,7 @@ const LAST_ATTEMPT: i64 = crate::api::claim::LAST_ATTEMPT;
 /// The wire representation of a lease's amount.
 trait AmountWire: Sized + Copy + DeserializeOwned + Serialize {
     fn read(self) -> Result<(Amount, Option<Decay>), String>;
-    fn write(amount: Amount, comes_back: Option<Decay>) -> Self;
+    fn write(amount: Amount, refill: Option<Decay>) -> Self;
 }
 
 impl AmountWire for SlotCount {
@@ -45,7 +45,7 @@ impl AmountWire for SlotCount {
         Ok((amount, self.comes_back.map(decay).transpose()?))
     }
 
-    fn write(amount: Amount, comes_back: Option<Decay>) -> Self {
+    fn write(amount: Amount, refill: Option<Decay>) -> Self {
         let slots = match amount {
             Amount::Slots(slots) | Amount::Rate(slots) => i32::try_from(slots).unwrap_or(i32::MAX),
             Amount::Shared | Amount::Exclusive => 1,
@@ -54,7 +54,7 @@ impl AmountWire for SlotCount {
         Self {
             slots,
             rate,
-            comes_back: comes_back.map(api_decay),
+            comes_back: refill.map(api_decay),
         }
     }
 }
@@ -107,7 +107,7 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
 
 /// The one field that is common to all status formats.
 #[derive(Deserialize)]
-struct Numbered {
+struct SchemaProbe {
     schema: i64,
 }
 
@@ -115,7 +115,7 @@ struct Numbered {
 /// the less helpful parse error.
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_json::from_str(text).map_err(|error| match serde_json::from_str(text) {
-        Ok(Numbered { schema }) if schema > STATUS_SCHEMA => later_format(schema),
+        Ok(SchemaProbe { schema }) if schema > STATUS_SCHEMA => later_format(schema),
         _ => error.to_string(),
     })
 }
@@ -153,7 +153,7 @@ fn record<A: AmountWire>(status: LedgerStatus<A>, namespace: &Name) -> Result<Li
 fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, String> {
     let attempt = attempt_of(lease.attempt)
         .map_err(|why| format!("invalid lease for {}: {why}", lease.uid))?;
-    let (amount, comes_back) = lease.amount.read()?;
+    let (amount, refill) = lease.amount.read()?;
     Ok(Lease {
         uid: lease.uid.into(),
         kind: match lease.kind {
@@ -168,7 +168,7 @@ fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, S
         amount,
         token: token(lease.token)?,
         uses: u32::try_from(lease.uses).unwrap_or(1),
-        comes_back,
+        comes_back: refill,
         attempt,
         granted_at: micros(&lease.granted_at),
         linger: lease.linger_seconds.map(crate::convert::seconds),
@@ -194,9 +194,9 @@ pub(super) fn attempt_number(attempt: Attempt) -> i64 {
 }
 
 fn level(level: &ApiLevel) -> Result<Level, String> {
-    let whole = |number: i64| u64::try_from(number).ok().filter(|it| *it > 0);
+    let positive = |number: i64| u64::try_from(number).ok().filter(|it| *it > 0);
     let parts = u64::try_from(level.units);
-    match (parts, whole(level.units_per_slot)) {
+    match (parts, positive(level.units_per_slot)) {
         (Ok(parts), Some(parts_per_slot)) => Ok(Level {
             parts,
             parts_per_slot,
@@ -363,14 +363,14 @@ pub fn status_patch(
 
 /// Returns a JSON patch that writes only the conditions, provided that the limit is still at the
 /// version they were computed from.
-pub fn words_patch(words: &LimitWords) -> Vec<PatchOperation> {
+pub fn words_patch(update: &LimitConditions) -> Vec<PatchOperation> {
     vec![
-        test("/metadata/uid", json!(words.uid.as_str())),
+        test("/metadata/uid", json!(update.uid.as_str())),
         test(
             "/metadata/resourceVersion",
-            json!(words.version.0.to_string()),
+            json!(update.version.0.to_string()),
         ),
-        add("/status/conditions", json!(conditions(&words.conditions))),
+        add("/status/conditions", json!(conditions(&update.conditions))),
     ]
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::claimants::{Beliefs, LEASE, note, wall_micros};
 use crate::store::Era;
-use crate::town::{CALLS, Town};
+use crate::town::{CALLS, Fixture};
 
 /// How many programs there are.
 const PROGRAMS: usize = 3;
@@ -28,10 +28,15 @@ const TASKS: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Runs all programs until it is dropped.
-pub(crate) async fn live(town: &Town, dice: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
+pub(crate) async fn live(
+    fixture: &Fixture,
+    dice: &mut Rng,
+    world: &RwLock<Era>,
+    beliefs: &Beliefs,
+) {
     let programs: Vec<Program<'_>> = (0..PROGRAMS)
         .map(|number| Program {
-            town,
+            fixture,
             number,
             world,
             beliefs,
@@ -51,7 +56,7 @@ pub(crate) async fn live(town: &Town, dice: &mut Rng, world: &RwLock<Era>, belie
 
 /// A program with its tasks.
 struct Program<'a> {
-    town: &'a Town,
+    fixture: &'a Fixture,
     number: usize,
     world: &'a RwLock<Era>,
     beliefs: &'a Beliefs,
@@ -92,8 +97,8 @@ impl Program<'_> {
             return Some(client.clone());
         }
         let new = Client::builder()
-            .kube(self.town.client.clone())
-            .namespace(&self.town.namespace)
+            .kube(self.fixture.client.clone())
+            .namespace(&self.fixture.namespace)
             .holder(format!("borrower {}", self.number))
             .lease(LEASE)
             .build()

@@ -24,8 +24,8 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::store::Era;
-use crate::town::Town;
-use crate::wish::Wish;
+use crate::town::Fixture;
+use crate::wish::RandomRequest;
 
 /// How many programs there are.
 const PROGRAMS: usize = 30;
@@ -50,10 +50,15 @@ const RELEASE_FOR: Duration = Duration::from_secs(20);
 pub(crate) type Beliefs = Arc<Mutex<Vec<(usize, Belief)>>>;
 
 /// Runs all programs until it is dropped. They send nothing while `world` is locked for writing.
-pub(crate) async fn live(town: &Town, dice: &mut Rng, world: &RwLock<Era>, beliefs: &Beliefs) {
+pub(crate) async fn live(
+    fixture: &Fixture,
+    dice: &mut Rng,
+    world: &RwLock<Era>,
+    beliefs: &Beliefs,
+) {
     let programs = (0..PROGRAMS).map(|number| {
         let mut program = Program {
-            town: town.clone(),
+            fixture: fixture.clone(),
             dice: dice.fork(),
             number,
             claims: 0,
@@ -71,7 +76,7 @@ pub(crate) async fn live(town: &Town, dice: &mut Rng, world: &RwLock<Era>, belie
 
 /// A program, which has one claim after another.
 struct Program<'a> {
-    town: Town,
+    fixture: Fixture,
     dice: Rng,
     number: usize,
     claims: usize,
@@ -168,11 +173,11 @@ impl Program<'_> {
         let name = format!("c{}-{}", self.number, self.claims);
         let session = format!("s{:016x}", self.dice.u64(..));
         let resource = ApiResource::erase::<SlotClaim>(&());
-        let wish = Wish::draw(&mut self.dice, self.number, &session);
-        let claim = DynamicObject::new(&name, &resource).data(json!({"spec": wish.spec}));
+        let random_request = RandomRequest::draw(&mut self.dice, self.number, &session);
+        let claim = DynamicObject::new(&name, &resource).data(json!({"spec": random_request.spec}));
         let still = self.world.read().await;
         let created = Instant::now();
-        let claims = self.town.claims();
+        let claims = self.fixture.claims();
         let made = timeout(PATIENCE, claims.create(&PostParams::default(), &claim)).await;
         let made = match made {
             Ok(Ok(made)) => Some(made),
@@ -185,7 +190,7 @@ impl Program<'_> {
         Some(Held {
             uid: made?.uid()?,
             name,
-            rate: wish.rate,
+            rate: random_request.rate,
             session,
             seq: 0,
             era: still.number,
@@ -262,7 +267,7 @@ impl Program<'_> {
             }
             Fate::IsDeleted => {
                 if let Some(_still) = self.still(held).await {
-                    let claims = self.town.claims();
+                    let claims = self.fixture.claims();
                     let how = DeleteParams::default();
                     let _ = timeout(PATIENCE, claims.delete(&held.name, &how)).await;
                 }
@@ -282,7 +287,7 @@ impl Program<'_> {
 
     async fn look(&self, held: &Held) -> Option<Answer> {
         let _still = self.still(held).await?;
-        let claims = self.town.claims();
+        let claims = self.fixture.claims();
         let found = timeout(PATIENCE, claims.get(&held.name)).await;
         Some(answer(held, found.ok()))
     }
@@ -327,7 +332,7 @@ impl Program<'_> {
         let Ok(patch) = serde_json::from_value(operations) else {
             return Answer::Nothing;
         };
-        let claims = self.town.claims();
+        let claims = self.fixture.claims();
         let patch: Patch<()> = Patch::Json(patch);
         let parameters = PatchParams::default();
         let patching = claims.patch(&held.name, &parameters, &patch);

@@ -20,7 +20,7 @@ const VIOLATIONS_TOLD: usize = 12;
 const STORIES_TOLD: usize = 3;
 
 /// Judges all segments, including the last one. Each belief comes with the number of its segment.
-pub(crate) fn judge(
+pub(crate) fn check_round(
     segments: &[&Segment],
     beliefs: &[(usize, Belief)],
     assumptions: &Assumptions,
@@ -112,7 +112,7 @@ pub(crate) fn told(violations: &[Violation], history: &History) -> String {
         let _ = writeln!(
             text,
             "--- what happened to {name}:\n{}",
-            history.story(name)
+            history.transcript(name)
         );
     }
     text

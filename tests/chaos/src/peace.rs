@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::judge;
 use crate::store::Store;
-use crate::town::{self, POISON, PROOF, TOOL, Town};
+use crate::town::{self, Fixture, POISON, PROOF, TOOL};
 use crate::users::{has_ended, is_gated};
 
 /// How long everything may take to recover once the faults have stopped, in seconds. Controllers back off for up to two
@@ -51,40 +51,40 @@ enum LastStep {
 }
 
 impl LastStep {
-    async fn take(self, town: &Town) -> Result<()> {
+    async fn take(self, fixture: &Fixture) -> Result<()> {
         match self {
-            Self::ReplaceLimit => town.replace_limit().await,
-            Self::EndFullTenant => town.end_full_tenant().await,
+            Self::ReplaceLimit => fixture.replace_limit().await,
+            Self::EndFullTenant => fixture.end_full_tenant().await,
         }
     }
 }
 
 /// Waits until everything is right. Returns how long that took, or what was still wrong at the deadline.
-pub(crate) async fn peace(
-    town: &Town,
+pub(crate) async fn recover(
+    fixture: &Fixture,
     store: &mut Store,
     assumptions: &Assumptions,
 ) -> Result<Rest> {
     let begun = Instant::now();
     let deadline = begun + Duration::from_secs(PATIENCE_SECONDS);
-    town.calm().await?;
-    town.excuse_the_hopeless().await?;
+    fixture.calm().await?;
+    fixture.excuse_the_hopeless().await?;
     let mut vouched = 0;
     let mut proofless_since = None;
     let mut last_steps = [LastStep::ReplaceLimit, LastStep::EndFullTenant].into_iter();
     let stuck = loop {
-        let mut waiting = not_done(town).await;
+        let mut waiting = not_done(fixture).await;
         if waiting.is_none()
             && let Some(last) = last_steps.next()
         {
-            last.take(town).await?;
+            last.take(fixture).await?;
             waiting = Some(format!("after {last:?}"));
         }
         if waiting.as_deref() == Some(&format!("{HELD}{PROOF}")) {
             let since: Instant = *proofless_since.get_or_insert_with(Instant::now);
             if vouched == 0 && since.elapsed() > Duration::from_secs(PROOF_SECONDS) {
                 // If the server does not answer, this is tried again at the next check.
-                vouched = town.vouch_for_the_gone().await.unwrap_or_default();
+                vouched = fixture.vouch_for_the_gone().await.unwrap_or_default();
             }
         }
         let wrong = match waiting {
@@ -98,7 +98,7 @@ pub(crate) async fn peace(
         match wrong {
             None => break None,
             Some(wrong) if Instant::now() > deadline => {
-                let story = stories(&wrong, store).await?;
+                let story = transcripts(&wrong, store).await?;
                 break Some(format!(
                     "{PATIENCE_SECONDS} s after the last fault it is not at rest: {wrong}\n{story}"
                 ));
@@ -115,20 +115,25 @@ pub(crate) async fn peace(
 }
 
 /// Kills the API server for a while. Soon after its return, requests for free slots have to be granted.
-pub(crate) async fn outage(town: &Town, store: &Store, rest: &mut Rest) -> Result<()> {
+pub(crate) async fn outage(fixture: &Fixture, store: &Store, rest: &mut Rest) -> Result<()> {
     const NAME: &str = "after-outage";
     store.outage(OUTAGE).await?;
     let back = Instant::now();
     let annotations = json!({(names::SLOTS): TOOL, (RUN_FOR): "50ms"});
     let pod = town::pod(NAME, &annotations, &json!({}))?;
     town::insist("a pod after the outage", async || {
-        let pods = town.pods();
+        let pods = fixture.pods();
         pods.create(&PostParams::default(), &pod).await.map(drop)
     })
     .await?;
     loop {
         rest.resumed_seconds = back.elapsed().as_secs_f64();
-        if town.pods().get(NAME).await.is_ok_and(|pod| !is_gated(&pod)) {
+        if fixture
+            .pods()
+            .get(NAME)
+            .await
+            .is_ok_and(|pod| !is_gated(&pod))
+        {
             return Ok(());
         }
         if back.elapsed() > RESUMED_WITHIN {
@@ -142,9 +147,9 @@ pub(crate) async fn outage(town: &Town, store: &Store, rest: &mut Rest) -> Resul
 }
 
 /// Pods and claims that have not ended, and limits that are held; `None` if there are none.
-async fn not_done(town: &Town) -> Option<String> {
+async fn not_done(fixture: &Fixture) -> Option<String> {
     let all = ListParams::default();
-    let Ok(pods) = town.small_pods().await else {
+    let Ok(pods) = fixture.small_pods().await else {
         return Some("the server does not answer".into());
     };
     let names = names_of(&pods, |pod| !is_poison(pod) && !has_ended(pod));
@@ -155,7 +160,7 @@ async fn not_done(town: &Town) -> Option<String> {
             names.join(" ")
         ));
     }
-    let Ok(claims) = town.claims().list(&all).await else {
+    let Ok(claims) = fixture.claims().list(&all).await else {
         return Some("the server does not answer".into());
     };
     let is_live = |claim: &DynamicObject| {
@@ -175,7 +180,7 @@ async fn not_done(town: &Town) -> Option<String> {
         ));
     }
     let mut held = Vec::new();
-    for limits in [town.limits(), town.locks()] {
+    for limits in [fixture.limits(), fixture.locks()] {
         let Ok(found) = limits.list(&all).await else {
             return Some("the server does not answer".into());
         };
@@ -201,14 +206,14 @@ fn names_of<K: ResourceExt>(objects: &[K], is_meant: impl Fn(&K) -> bool) -> Vec
 }
 
 /// The stories of the first names in a message.
-async fn stories(wrong: &str, store: &mut Store) -> Result<String> {
+async fn transcripts(wrong: &str, store: &mut Store) -> Result<String> {
     const TOLD: usize = 3;
     let history = store.present().await?.history;
     let (_, names) = wrong.split_once(": ").unwrap_or_default();
-    let stories: Vec<String> = names
+    let transcripts: Vec<String> = names
         .split_whitespace()
         .take(TOLD)
-        .map(|name| format!("--- what happened to {name}:\n{}", history.story(name)))
+        .map(|name| format!("--- what happened to {name}:\n{}", history.transcript(name)))
         .collect();
-    Ok(stories.join("\n"))
+    Ok(transcripts.join("\n"))
 }

@@ -19,11 +19,11 @@ use crate::claimants::{self, Beliefs};
 use crate::flags::{ENDED_CLAIMS_SECONDS, Election};
 use crate::fleet::Fleet;
 use crate::judge;
-use crate::peace::{Rest, outage, peace};
+use crate::peace::{Rest, outage, recover};
 use crate::plan::Plan;
 use crate::store::{Era, Segment, Store};
 use crate::tally::{Counts, Tally};
-use crate::town::Town;
+use crate::town::Fixture;
 use crate::users::Users;
 
 /// The settings of a round.
@@ -148,29 +148,29 @@ async fn on(
     mut dice: Rng,
 ) -> Result<Report> {
     let tally = Tally::new(plane.directory())?;
-    let town = Town {
+    let fixture = Fixture {
         client: plane.client(),
         namespace: plane.namespace("chaos").await?,
     };
-    let mut store = Store::new(Arc::clone(plane), &town.namespace, &tally).await?;
+    let mut store = Store::new(Arc::clone(plane), &fixture.namespace, &tally).await?;
     plane.install_crds().await?;
-    town.found().await?;
+    fixture.found().await?;
     let Settings {
         program, election, ..
     } = settings;
     let fleet = Fleet::start(
         plane,
         program,
-        &town.namespace,
+        &fixture.namespace,
         *election,
         &tally,
         &mut dice,
     )
     .await?;
     let fleet = Arc::new(fleet);
-    let by_hand = town.poison_limit().await?;
-    town.poison_pods().await?;
-    town.full_tenant().await?;
+    let by_hand = fixture.poison_limit().await?;
+    fixture.poison_pods().await?;
+    fixture.full_tenant().await?;
     let assumptions = Assumptions::none()
         .written_by_hand(by_hand)
         .ended_claims_kept(ENDED_CLAIMS_SECONDS);
@@ -178,19 +178,19 @@ async fn on(
 
     let supervised = async {
         chaos(
-            settings, plan, &fleet, &mut store, &town, &mut dice, &beliefs, &tally,
+            settings, plan, &fleet, &mut store, &fixture, &mut dice, &beliefs, &tally,
         )
         .await?;
         fleet.heal().await?;
         tally.note("all faults have stopped");
-        let lost_patience = town.has_lost_patience().await;
-        let mut rest = peace(&town, &mut store, &assumptions).await?;
+        let lost_patience = fixture.has_lost_patience().await;
+        let mut rest = recover(&fixture, &mut store, &assumptions).await?;
         if lost_patience {
             let what = "the pod that waits for an hour was failed before its time";
             rest.stuck.get_or_insert_with(|| what.to_owned());
         }
         if settings.outage && rest.stuck.is_none() {
-            outage(&town, &store, &mut rest).await?;
+            outage(&fixture, &store, &mut rest).await?;
         }
         Ok::<Rest, Error>(rest)
     };
@@ -203,7 +203,7 @@ async fn on(
     let mut findings = fleet.findings().await;
     findings.extend(rest.stuck);
     let believed = beliefs.lock().map(|it| it.clone()).unwrap_or_default();
-    findings.extend(judge::judge(&segments, &believed, &assumptions));
+    findings.extend(judge::check_round(&segments, &believed, &assumptions));
     if !findings.is_empty() {
         keep(plane.directory(), &segments)?;
     }
@@ -261,7 +261,7 @@ async fn chaos(
     plan: Plan,
     fleet: &Arc<Fleet>,
     store: &mut Store,
-    town: &Town,
+    fixture: &Fixture,
     dice: &mut Rng,
     beliefs: &Beliefs,
     tally: &Tally,
@@ -269,11 +269,11 @@ async fn chaos(
     let world = RwLock::new(Era::default());
     let begun = Instant::now();
     tally.note(&format!("seed {}: {plan:?}", settings.seed));
-    let users = Users::new(town.clone(), dice.fork());
+    let users = Users::new(fixture.clone(), dice.fork());
     let mut luck = dice.fork();
-    let programs = claimants::live(town, &mut luck, &world, beliefs);
+    let programs = claimants::live(fixture, &mut luck, &world, beliefs);
     let mut fortune = dice.fork();
-    let borrowers = borrowers::live(town, &mut fortune, &world, beliefs);
+    let borrowers = borrowers::live(fixture, &mut fortune, &world, beliefs);
     let blows = Arc::clone(fleet).suffer(begun, plan.blows);
     let quakes = store.suffer(begun, plan.quakes, fleet, &world);
     let time = async {

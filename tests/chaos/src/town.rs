@@ -50,12 +50,12 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// The namespace, and a client of the admin.
 #[derive(Clone)]
-pub(crate) struct Town {
+pub(crate) struct Fixture {
     pub(crate) client: Client,
     pub(crate) namespace: String,
 }
 
-impl Town {
+impl Fixture {
     pub(crate) fn pods(&self) -> Api<Pod> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }

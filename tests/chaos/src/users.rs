@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::store::Era;
 use crate::town::{
-    self, COMES_AND_GOES, FAMILY, LIMITS, POISON, PROOF, RATED, SLOTS_MAX, TOOL, Town,
+    self, COMES_AND_GOES, FAMILY, Fixture, LIMITS, POISON, PROOF, RATED, SLOTS_MAX, TOOL,
 };
 use crate::wish;
 
@@ -37,16 +37,16 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// All users.
 pub(crate) struct Users {
-    town: Town,
+    fixture: Fixture,
     dice: Rng,
     created: usize,
     live: Vec<String>,
 }
 
 impl Users {
-    pub(crate) fn new(town: Town, dice: Rng) -> Self {
+    pub(crate) fn new(fixture: Fixture, dice: Rng) -> Self {
         Self {
-            town,
+            fixture,
             dice,
             created: 0,
             live: Vec::new(),
@@ -73,7 +73,7 @@ impl Users {
     }
 
     async fn look(&mut self) {
-        let Some(found) = answered(self.town.small_pods()).await else {
+        let Some(found) = answered(self.fixture.small_pods()).await else {
             return;
         };
         let (ended, live): (Vec<Pod>, Vec<Pod>) = found
@@ -90,9 +90,9 @@ impl Users {
         self.created = self.created.saturating_add(1);
         let name = format!("p{}", self.created);
         let dice = &mut self.dice;
-        let wish = Asked::draw(dice);
+        let random_request = Asked::draw(dice);
         let mut annotations = json!({
-            (names::SLOTS): wish.slots,
+            (names::SLOTS): random_request.slots,
             (RUN_FOR): format!("{}ms", dice.u32(50..1_000)),
             (EXIT_CODE): if dice.bool() { "0" } else { "1" },
         });
@@ -107,7 +107,7 @@ impl Users {
         if dice.u32(..3) == 0 {
             annotations[names::LOCKS] = lock(dice).into();
         }
-        if let Some(rates) = wish.rates {
+        if let Some(rates) = random_request.rates {
             annotations[names::RATE_LIMITS] = rates.into();
         }
         if annotations.get(names::TIMEOUT).is_some() && dice.bool() {
@@ -115,7 +115,7 @@ impl Users {
         }
         let labels = json!({(names::WORKER): format!("w{}", dice.u32(..3))});
         let pod = town::pod(&name, &annotations, &labels)?;
-        let pods = self.town.pods();
+        let pods = self.fixture.pods();
         // Without an answer the pod may exist all the same. The next list shows it.
         let created = answered(pods.create(&PostParams::default(), &pod)).await;
         self.live.extend(created.map(|_| name));
@@ -151,12 +151,12 @@ impl Users {
             13 => self.edit_limit("net", json!({"mode": "Disabled"})).await,
             14 | 15 => self.edit_limit("net", json!({"mode": "Active"})).await,
             16 => {
-                let (limits, how) = (self.town.limits(), DeleteParams::default());
+                let (limits, how) = (self.fixture.limits(), DeleteParams::default());
                 answered(limits.delete(COMES_AND_GOES, &how)).await;
             }
             17..=19 => {
                 let spec = town::spec_of(COMES_AND_GOES);
-                let _ = timeout(PATIENCE, self.town.create_limit(COMES_AND_GOES, spec)).await;
+                let _ = timeout(PATIENCE, self.fixture.create_limit(COMES_AND_GOES, spec)).await;
             }
             20 | 21 => {
                 let decay =
@@ -178,7 +178,7 @@ impl Users {
     }
 
     async fn delete(&self, pod: &str, how: &DeleteParams) {
-        answered(self.town.pods().delete(pod, how)).await;
+        answered(self.fixture.pods().delete(pod, how)).await;
     }
 
     async fn edit_limit(&self, limit: &str, spec: Value) {
@@ -186,13 +186,13 @@ impl Users {
     }
 
     async fn patch_limit(&self, limit: &str, patch: &Value) {
-        let (limits, patch) = (self.town.limits(), Patch::Merge(patch));
+        let (limits, patch) = (self.fixture.limits(), Patch::Merge(patch));
         answered(limits.patch(limit, &PatchParams::default(), &patch)).await;
     }
 
     /// Changes the request of a waiting pod and raises its attempt, if the pod has not changed since it was read.
     async fn edit(&mut self, pod: &str) {
-        let pods = self.town.pods();
+        let pods = self.fixture.pods();
         let Some(found) = answered(pods.get(pod)).await else {
             return;
         };
@@ -203,12 +203,12 @@ impl Users {
         let (Some(attempt), true) = (attempt, is_gated(&found)) else {
             return;
         };
-        let wish = Asked::draw(&mut self.dice);
+        let random_request = Asked::draw(&mut self.dice);
         let patch = json!({"metadata": {
             "resourceVersion": found.resource_version(),
             "annotations": {
-                (names::SLOTS): wish.slots,
-                (names::RATE_LIMITS): wish.rates,
+                (names::SLOTS): random_request.slots,
+                (names::RATE_LIMITS): random_request.rates,
                 (names::ATTEMPT): attempt.saturating_add(1).to_string(),
             },
         }});
@@ -219,7 +219,7 @@ impl Users {
     /// Declares a running pod Failed without proof, as the garbage collector does when a node is gone. Pods whose slots need
     /// proof are left out, because that proof would never come.
     async fn fail_like_pod_gc(&self, pod: &str) {
-        let pods = self.town.pods();
+        let pods = self.fixture.pods();
         let Some(found) = answered(pods.get(pod)).await else {
             return;
         };
@@ -284,7 +284,7 @@ impl Asked {
 fn slots(dice: &mut Rng) -> String {
     let mut wishes = Vec::new();
     for _ in 0..dice.usize(1..4) {
-        let wish = match dice.u32(..14) {
+        let random_request = match dice.u32(..14) {
             13 => RATED.to_owned(),
             12 => TOOL.to_owned(),
             0..3 => format!("gpu={}", dice.u32(1..3)),
@@ -294,7 +294,7 @@ fn slots(dice: &mut Rng) -> String {
             10 => FAMILY.to_owned(),
             _ => PROOF.to_owned(),
         };
-        wishes.push(wish);
+        wishes.push(random_request);
     }
     wishes.join(", ")
 }

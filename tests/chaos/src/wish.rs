@@ -8,13 +8,13 @@ use crate::claimants::LEASE;
 use crate::town::{CALLS, COMES_AND_GOES, FAMILY, LOCKS, PROOF, RATED, TOOL};
 
 /// The spec of a claim.
-pub(crate) struct Wish {
+pub(crate) struct RandomRequest {
     pub(crate) spec: Value,
     /// The claim takes units for a rate, and holds nothing.
     pub(crate) rate: bool,
 }
 
-impl Wish {
+impl RandomRequest {
     pub(crate) fn draw(dice: &mut Rng, program: usize, session: &str) -> Self {
         let missing = ["Wait", "Deny", "Ignore"].get(dice.usize(..3)).copied();
         let mut spec = json!({

@@ -216,7 +216,7 @@ impl Site {
             self.world.fail(&format!(
                 "{} violations: {violations:#?}\n{}",
                 violations.len(),
-                history.story(&first.object.name)
+                history.transcript(&first.object.name)
             ));
         }
     }

@@ -1,7 +1,7 @@
 //! Combines all faults: competing controllers that are killed and replaced, conflicts, lost
 //! responses and concurrent user edits.
 
-use crate::support::{Dice, Fault, World};
+use crate::support::{Fault, RandomLoad, World};
 
 const PODS: usize = 100;
 const LIMITS: usize = 5;
@@ -12,7 +12,7 @@ const PATIENCE_SECONDS: u64 = 180;
 #[tokio::test]
 #[ignore = "takes long: .ci/long runs it"]
 async fn pods_get_their_turn_under_all_faults_together() {
-    let mut dice = Dice::new(LIMITS, LOCKS);
+    let mut dice = RandomLoad::new(LIMITS, LOCKS);
     let plan = World::plan("everything").controllers(2);
     let plan = plan
         .fault(Fault::Conflicts(5))

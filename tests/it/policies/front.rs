@@ -9,12 +9,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// The address. Dropping it ends its thread.
-pub(super) struct Front {
+pub(super) struct ServiceProxy {
     address: SocketAddr,
     replicas: watch::Sender<Vec<SocketAddr>>,
 }
 
-impl Front {
+impl ServiceProxy {
     /// An address without replicas: it closes connections immediately.
     pub(super) fn new() -> Self {
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();

@@ -11,7 +11,7 @@ use kube::api::{Api, ListParams};
 use serde_json::json;
 use sluice_testenv::ControlPlane;
 
-use super::front::Front;
+use super::front::ServiceProxy;
 use super::plane::{asking, create_dry, is_gated, patch_at};
 use crate::chart::helm::{NAMESPACE, eventually};
 use crate::chart::process::{Process, Program};
@@ -22,7 +22,7 @@ pub(super) const CONFIGURATION: &str =
 
 /// The replicas, and the way to them.
 pub(super) struct Replicas {
-    front: Front,
+    front: ServiceProxy,
     program: Program,
     running: Vec<Process>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Replicas {
 impl Replicas {
     /// Puts the [`Front`] in the place of the Service, and starts one replica.
     pub(super) async fn start(plane: &ControlPlane) -> Self {
-        let front = Front::new();
+        let front = ServiceProxy::new();
         let client = plane.client();
         let service = format!("/api/v1/namespaces/{NAMESPACE}/services/sluice-webhook");
         let outside = json!({"spec": {"type": "ExternalName", "externalName": "localhost"}});

@@ -1,6 +1,6 @@
 //! Randomized test: many pods request twenty limits and locks, and terminate in random ways.
 
-use crate::support::{Dice, World};
+use crate::support::{RandomLoad, World};
 
 const PODS: usize = 150;
 const LIMITS: usize = 16;
@@ -10,7 +10,7 @@ const PATIENCE_SECONDS: u64 = 180;
 
 #[tokio::test]
 async fn many_pods_over_twenty_limits() {
-    let mut dice = Dice::new(LIMITS, LOCKS);
+    let mut dice = RandomLoad::new(LIMITS, LOCKS);
     let world = World::new("random").await;
     dice.create_limits(&world).await;
     for index in 0..PODS {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use sluice::client::{Belief, Client, EventKind};
+use sluice::client::{Client, EventKind, LeaseState};
 
 use super::stage::{builder, client, empty, finish_empty};
 use crate::sdk_bodies::Told;
@@ -30,7 +30,7 @@ async fn a_client_holds_its_slots_until_it_releases_them() {
         .holder("the night build")
         .timeout(Duration::from_secs(20));
     let slots = request.acquire().await.unwrap();
-    assert_eq!(slots.state(), Belief::Held);
+    assert_eq!(slots.state(), LeaseState::Held);
     assert_eq!(slots.check(), Ok(()));
     let tokens = slots.tokens();
     assert_eq!(tokens.len(), 3, "{tokens:?}");

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 /// One belief: for which claim, how many slots, from when, until when.
 #[derive(Clone, Debug)]
-struct Belief {
+struct HoldInterval {
     /// UID of its claim.
     claim: String,
     slots: u32,
@@ -27,13 +27,13 @@ fn micros() -> i64 {
 
 /// All beliefs of a test.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Beliefs(Arc<Mutex<Vec<Belief>>>);
+pub(super) struct HolderLog(Arc<Mutex<Vec<HoldInterval>>>);
 
-impl Beliefs {
+impl HolderLog {
     /// Begins a belief, when a caller has got the slots of a claim; returns its index.
     pub(super) fn begin(&self, claim: &str, slots: u32) -> usize {
         let mut all = self.0.lock().unwrap();
-        all.push(Belief {
+        all.push(HoldInterval {
             claim: claim.to_owned(),
             slots,
             from: Instant::now(),
@@ -70,8 +70,8 @@ impl Beliefs {
         for begun in &all {
             let at = begun.from;
             let believing =
-                |it: &&Belief| it.from <= at && it.until.is_none_or(|(until, _)| until > at);
-            let believers: Vec<&Belief> = all.iter().filter(believing).collect();
+                |it: &&HoldInterval| it.from <= at && it.until.is_none_or(|(until, _)| until > at);
+            let believers: Vec<&HoldInterval> = all.iter().filter(believing).collect();
             let sum: u32 = believers.iter().map(|it| it.slots).sum();
             assert!(
                 sum <= slots,
@@ -85,7 +85,7 @@ impl Beliefs {
     /// The beliefs in the form that `World::finish_with` takes. A belief that has not ended ends now.
     pub(super) fn for_history(&self) -> Vec<judge::Belief> {
         let all = self.0.lock().unwrap();
-        let belief = |it: &Belief| judge::Belief {
+        let belief = |it: &HoldInterval| judge::Belief {
             claim: it.claim.clone(),
             from_micros: it.from_micros,
             until_micros: it.until.map_or_else(micros, |(_, until)| until),
@@ -96,7 +96,7 @@ impl Beliefs {
 
 #[test]
 fn more_beliefs_than_slots_are_noticed() {
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let first = beliefs.begin("a", 1);
     let second = beliefs.begin("b", 1);
     beliefs.end(first);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::beliefs::Beliefs;
+use super::beliefs::HolderLog;
 use super::stage::{client, empty};
 use crate::sdk_bodies::Overlap;
 use crate::support::World;
@@ -25,7 +25,7 @@ async fn fifty_tasks_of_ten_acquisitions_share_five_slots() {
     for _ in 0..count.div_ceil(TASKS_OF_A_CLIENT) {
         clients.push(client(&world).await);
     }
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let overlap = Arc::<Overlap>::default();
     let tasks = (0..count).map(|number| {
         let client = clients[number % clients.len()].clone();

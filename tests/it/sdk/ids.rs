@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde_json::json;
 use sluice::client::{AcquireError, Loss};
 
-use super::beliefs::Beliefs;
+use super::beliefs::HolderLog;
 use super::stage::{LEASE, client, empty, finish_empty};
 use crate::support::World;
 
@@ -13,7 +13,7 @@ use crate::support::World;
 async fn another_process_takes_over_an_id_when_the_former_lease_has_expired() {
     let world = World::with_limit("sdk-adopt", "gpu", 1).await;
     let (here, there) = (client(&world).await, client(&world).await);
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let first = here.concurrency("gpu").id("job").acquire().await.unwrap();
     let belief = beliefs.begin(&first.uid().unwrap(), 1);
     let begun = Instant::now();

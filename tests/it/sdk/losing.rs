@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use sluice::client::store::{ClaimAt, Store as _};
-use sluice::client::{Belief, Clock, Cluster, Loss, Stamp, SystemClock};
+use sluice::client::{Clock, Cluster, LeaseState, Loss, Stamp, SystemClock};
 
 use super::faulty::{Call, Faulty};
 use super::stage::{LEASE, builder, client, empty, finish_empty};
@@ -44,7 +44,7 @@ async fn without_renewals_the_holder_gives_up_before_the_next_one_starts() {
     world.waiting("gpu", 1).await;
     assert_eq!(slots.lost().await, Loss::Expired);
     let lost_at = Instant::now();
-    assert_eq!(slots.state(), Belief::Lost);
+    assert_eq!(slots.state(), LeaseState::Lost);
     assert!(begun.elapsed() < LEASE, "{:?}", begun.elapsed());
     assert!(faulty.renewals.load(Ordering::Relaxed) >= 2);
     let (next_at, next) = next.await.unwrap();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{Client, Loss, Pod};
 
-use super::beliefs::Beliefs;
+use super::beliefs::HolderLog;
 use super::stage::{LEASE, builder, client, empty};
 use crate::support::{PodFacts as _, Proxy, Wire, World};
 
@@ -31,7 +31,7 @@ async fn cut_off(name: &str, wire: Wire) {
         client_through(&world, &proxy, None).await,
         client(&world).await,
     );
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let slots = far.concurrency("gpu").acquire().await.unwrap();
     let first = beliefs.begin(&slots.uid().unwrap(), 1);
     let losing = beliefs.end_with(first, slots.lost());
@@ -82,7 +82,7 @@ async fn a_program_of_a_pod_finds_its_claim_again_after_a_silence() {
     let pod = world.pod_of_program("w").await;
     let proxy = Proxy::to_server(&world);
     let far = client_through(&world, &proxy, Some(pod)).await;
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let slots = far.concurrency("gpu").acquire().await.unwrap();
     let (uid, first) = (slots.uid(), beliefs.begin(&slots.uid().unwrap(), 1));
     proxy.set(Wire::Silent);

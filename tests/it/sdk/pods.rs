@@ -12,7 +12,7 @@ use kube::ResourceExt as _;
 use sluice::api::SlotClaim;
 use sluice::client::{AcquireError, Client, Loss, Pod};
 
-use super::beliefs::Beliefs;
+use super::beliefs::HolderLog;
 use super::faulty::{Call, Faulty};
 use super::stage::{LEASE, builder, client, finish_empty};
 use crate::support::World;
@@ -218,7 +218,7 @@ async fn a_pod_that_vanishes_keeps_its_slots_until_its_process_has_given_up() {
     let faulty = Faulty::new(&world);
     let inside = faulty.builder().pod(pod).connect().await.unwrap();
     let outside = client(&world).await;
-    let beliefs = Beliefs::default();
+    let beliefs = HolderLog::default();
     let slots = inside.concurrency("gpu").acquire().await.unwrap();
     let first = beliefs.begin(&slots.uid().unwrap(), 1);
     faulty.blind();

@@ -13,11 +13,11 @@ use std::time::Duration;
 const TEST_AT_MOST: Duration = Duration::from_secs(12 * 60);
 
 /// Rings when the time is over, unless it is dropped before.
-pub(super) struct Bell {
+pub(super) struct Watchdog {
     _answered: Sender<()>,
 }
 
-impl Bell {
+impl Watchdog {
     /// For the test of this thread.
     pub(super) fn set() -> Self {
         Self::set_to(TEST_AT_MOST, |test| {
@@ -49,13 +49,13 @@ impl Bell {
 fn it_rings_for_who_is_late_and_for_nobody_else() {
     let (rings, heard) = mpsc::channel();
     let again = rings.clone();
-    let late = Bell::set_to(Duration::from_millis(1), move |test| {
+    let late = Watchdog::set_to(Duration::from_millis(1), move |test| {
         rings.send(test.to_owned()).unwrap();
     });
     let test = heard.recv().unwrap();
     assert!(test.ends_with("it_rings_for_who_is_late_and_for_nobody_else"));
     drop(late);
-    drop(Bell::set_to(TEST_AT_MOST, move |test| {
+    drop(Watchdog::set_to(TEST_AT_MOST, move |test| {
         again.send(test.to_owned()).unwrap();
     }));
     // The thread of the second bell ends without ringing, and drops its end of the channel.

@@ -17,13 +17,13 @@ use super::world::World;
 const SLOTS_MAX: i32 = 8;
 
 /// A random generator, and the number of limits and locks.
-pub(crate) struct Dice {
+pub(crate) struct RandomLoad {
     rng: Rng,
     limits: usize,
     locks: usize,
 }
 
-impl Dice {
+impl RandomLoad {
     /// A generator for this many limits and locks.
     pub(crate) fn new(limits: usize, locks: usize) -> Self {
         let seed = std::env::var("SLUICE_TEST_SEED")

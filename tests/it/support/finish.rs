@@ -144,7 +144,7 @@ fn told(violations: &[Violation], history: &History) -> String {
         let _ = writeln!(
             text,
             "--- what happened to {name}:\n{}",
-            history.story(name)
+            history.transcript(name)
         );
     }
     text

@@ -37,7 +37,7 @@ mod world;
 pub(crate) use self::act::dry_run;
 pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason_of, tokens_of};
 pub(crate) use self::controller::Fault;
-pub(crate) use self::dice::Dice;
+pub(crate) use self::dice::RandomLoad;
 pub(crate) use self::orphans::Registered;
 pub(crate) use self::paths::{SLUICE, repository, text_of};
 pub(crate) use self::pod::PodFacts;

@@ -29,14 +29,14 @@ fn ours() -> [ApiResource; 3] {
 
 /// A control plane with our CRDs.
 #[derive(Clone)]
-pub(crate) enum Stage {
+pub(crate) enum TestCluster {
     /// That of this process, with nodes.
     Shared(&'static ControlPlane, &'static FakeNodes),
     /// One that ends with the last world on it; nodes where pods are to run.
     Own(Rc<(ControlPlane, Option<FakeNodes>)>),
 }
 
-impl Stage {
+impl TestCluster {
     pub(super) async fn shared() -> Self {
         let (plane, nodes) = ControlPlane::shared_with_nodes().await;
         SHARED_NODES

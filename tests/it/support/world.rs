@@ -10,22 +10,22 @@ use sluice_judge::{Assumptions, Scope};
 use sluice_testenv::history::Recording;
 use sluice_testenv::{ControlPlane, FakeNodes, Options};
 
-use super::bell::Bell;
+use super::bell::Watchdog;
 use super::controller::{Controller, Fault, Run};
 use super::proxy::Proxy;
-use super::stage::{Stage, install_crds};
+use super::stage::{TestCluster, install_crds};
 use super::{LONG_POLL_MILLIS, PATIENCE_SECONDS, POLL_MILLIS};
 
 /// What all namespaces of a world share.
 pub(super) struct Scene {
-    pub(super) stage: Stage,
+    pub(super) stage: TestCluster,
     pub(super) client: Client,
     pub(super) namespaces: Vec<String>,
     pub(super) controllers: RefCell<Vec<Controller>>,
     pub(super) assumptions: RefCell<Assumptions>,
     pub(super) recording: RefCell<Option<Recording>>,
     run: RefCell<Run>,
-    _bell: Bell,
+    _bell: Watchdog,
 }
 
 /// One namespace of a world, and what users do and see in it.
@@ -46,7 +46,7 @@ pub(crate) struct Plan {
     run: Run,
     everywhere: bool,
     controllers: usize,
-    stage: Option<Stage>,
+    stage: Option<TestCluster>,
 }
 
 impl Plan {
@@ -94,7 +94,7 @@ impl Plan {
 
     /// On this control plane in place of the shared one.
     pub(crate) fn on(mut self, plane: ControlPlane, nodes: Option<FakeNodes>) -> Self {
-        self.stage = Some(Stage::Own(Rc::new((plane, nodes))));
+        self.stage = Some(TestCluster::Own(Rc::new((plane, nodes))));
         self
     }
 
@@ -117,13 +117,13 @@ impl Plan {
             !self.everywhere || self.stage.is_some(),
             "other tests have namespaces on the shared control plane"
         );
-        let bell = Bell::set();
+        let bell = Watchdog::set();
         let stage = match self.stage {
             Some(own) => {
                 install_crds(&own.plane().client()).await;
                 own
             }
-            None => Stage::shared().await,
+            None => TestCluster::shared().await,
         };
         let mut namespaces = Vec::new();
         for _ in 0..self.namespaces {

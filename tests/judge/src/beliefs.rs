@@ -21,8 +21,8 @@ use super::limit::{Limit, Mode};
 use super::request::Amount;
 use super::version::{History, Kind, ObjectRef};
 use super::violation::{Invariant, Violation};
-use super::who::Who;
-use super::world::World;
+use super::who::Candidate;
+use super::world::ClusterState;
 
 /// One second in microseconds. The server stamps writes to the second.
 const SECOND_MICROS: i64 = 1_000_000;
@@ -106,7 +106,7 @@ pub fn check_beliefs(
 impl Evidence {
     fn of(history: &History) -> Self {
         let mut evidence = Self::default();
-        let mut world = World::default();
+        let mut world = ClusterState::default();
         for version in history.versions() {
             match world.take(version) {
                 Change::Limit(change) => evidence.note_limit(&world, &change),
@@ -118,7 +118,7 @@ impl Evidence {
         evidence
     }
 
-    fn note_limit(&mut self, world: &World, change: &LimitChange) {
+    fn note_limit(&mut self, world: &ClusterState, change: &LimitChange) {
         let now = world.now.saturating_mul(1_000);
         if let Some(new) = &change.new {
             let slots = self.slots.entry(change.place.clone()).or_default();
@@ -144,15 +144,15 @@ impl Evidence {
     }
 
     /// Notes a pod whose gate opened or that has ended, or a claim that was granted.
-    fn note_told(&mut self, world: &World, uid: &str) {
+    fn note_told(&mut self, world: &ClusterState, uid: &str) {
         let now = world.now.saturating_mul(1_000);
-        let Some(holder) = world.who(uid).filter(|it| it.is_told()) else {
+        let Some(holder) = world.candidate(uid).filter(|it| it.is_told()) else {
             return;
         };
         let record = holder.record().into_iter().flat_map(|it| &it.leases);
         let counted = record.filter(|lease| lease.token != 0 && !lease.rate);
         match holder {
-            Who::Claim(claim) => {
+            Candidate::Claim(claim) => {
                 // Each acquisition believes that it holds its own part.
                 let copies = claim.last.copies;
                 let leases = counted.map(|it| (it.limit.clone(), it.amount.shared_by(copies)));
@@ -172,7 +172,7 @@ impl Evidence {
                 let grant = (holder.name().to_owned(), leases);
                 self.grants.entry(uid.to_owned()).or_insert(grant);
             }
-            Who::Pod(pod) => {
+            Candidate::Pod(pod) => {
                 let over = pod.gone || pod.last.deleting || pod.last.is_terminal();
                 for lease in counted {
                     let pods = self.pods.entry(lease.limit.clone()).or_default();

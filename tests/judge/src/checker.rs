@@ -8,7 +8,7 @@ use super::rules::{self, Rule};
 use super::scope::Scope;
 use super::version::{History, ObjectRef};
 use super::violation::{Invariant, Violation};
-use super::world::World;
+use super::world::ClusterState;
 use super::write::Write;
 
 /// Maximum number of violations that are reported. The first ones matter.
@@ -17,36 +17,36 @@ const VIOLATIONS_MAX: usize = 200;
 /// Checks all invariants that hold at every revision. Returns the violations in etcd's order.
 #[must_use]
 pub fn check(history: &History, assumptions: &Assumptions) -> Vec<Violation> {
-    let mut judge = Judge::new(history.scope(), assumptions.clone());
+    let mut judge = HistoryChecker::new(history.scope(), assumptions.clone());
     let found = history.versions().iter().flat_map(|version| {
         let change = judge.world.take(version);
-        judge.judge(version.revision, &change)
+        judge.check_change(version.revision, &change)
     });
     found.take(VIOLATIONS_MAX).collect()
 }
 
 /// Judges writes one by one, as they become durable.
-pub struct Judge {
+pub struct HistoryChecker {
     scope: Scope,
     assumptions: Assumptions,
     rules: Vec<Box<dyn Rule>>,
-    world: World,
+    world: ClusterState,
 }
 
-impl fmt::Debug for Judge {
+impl fmt::Debug for HistoryChecker {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Judge").finish_non_exhaustive()
     }
 }
 
-impl Judge {
+impl HistoryChecker {
     /// A judge of a store in which nothing has been written yet.
     #[must_use]
     pub fn new(scope: &Scope, assumptions: Assumptions) -> Self {
         Self {
             scope: scope.clone(),
             rules: rules::all(scope),
-            world: World::new(&assumptions),
+            world: ClusterState::new(&assumptions),
             assumptions,
         }
     }
@@ -60,7 +60,7 @@ impl Judge {
         at_ms: i64,
     ) -> Vec<Violation> {
         let change = self.world.write(place, write, Some(at_ms));
-        self.judge(revision, &change)
+        self.check_change(revision, &change)
     }
 
     /// From now on, proves nothing about this pod or claim. For example, a person forged what only controllers write.
@@ -81,13 +81,13 @@ impl Judge {
         }
     }
 
-    fn judge(&mut self, revision: i64, change: &Change) -> Vec<Violation> {
+    fn check_change(&mut self, revision: i64, change: &Change) -> Vec<Violation> {
         let mut report = Report::new(&self.assumptions);
         report.revision = revision;
         let holder = change.holder();
         if holder.is_none_or(|uid| !self.world.excused.contains(uid)) {
             for rule in &mut self.rules {
-                rule.judge(&self.world, change, &mut report);
+                rule.check(&self.world, change, &mut report);
             }
         }
         report.violations

@@ -4,7 +4,7 @@
 use super::limit::Limit;
 use super::pod::Pod;
 use super::version::ObjectRef;
-use super::world::{Holder, World};
+use super::world::{ClusterState, Holder};
 
 /// Evidence that nothing of a pod runs any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +19,7 @@ pub(super) enum End {
 
 impl End {
     /// Judges one version of a pod, or its last version if the object is gone.
-    pub(super) fn judge(pod: &Pod, gone: bool) -> Self {
+    pub(super) fn classify(pod: &Pod, gone: bool) -> Self {
         let never_ran = pod.node.is_none();
         // The API server binds no pod that is being deleted. But the gate of such a pod may still open.
         let never_will = never_ran && pod.deleting && !pod.gated;
@@ -44,7 +44,12 @@ pub(super) fn has_ended(holder: &Holder, limit: &Limit) -> bool {
 }
 
 /// Whether an operator ever released this holder from this object.
-pub(super) fn was_released(world: &World, place: &ObjectRef, limit: &Limit, uid: &str) -> bool {
+pub(super) fn was_released(
+    world: &ClusterState,
+    place: &ObjectRef,
+    limit: &Limit,
+    uid: &str,
+) -> bool {
     world
         .incarnation(place, &limit.uid)
         .is_some_and(|it| it.released.contains(uid))
@@ -57,7 +62,7 @@ mod tests {
     use super::*;
 
     fn end(spec: Value, status: Value, gone: bool) -> End {
-        End::judge(
+        End::classify(
             &Pod::read("ns", "p", &json!({"spec": spec, "status": status})),
             gone,
         )
@@ -94,7 +99,7 @@ mod tests {
         let deleted = |spec: Value| {
             let metadata = json!({"deletionTimestamp": "2026-11-21T10:00:00Z"});
             let pod = json!({"metadata": metadata, "spec": spec, "status": {"phase": "Pending"}});
-            End::judge(&Pod::read("ns", "p", &pod), false)
+            End::classify(&Pod::read("ns", "p", &pod), false)
         };
         assert_eq!(deleted(json!({})), End::Confirmed);
         assert_eq!(deleted(bound()), End::Live);

@@ -68,17 +68,17 @@ mod tests {
             "metadata": {"uid": "u", "annotations": {"sluice.dev/slots": "gpu=4"}}, "spec": {"suspend": true},
         });
         assert!(read(&job).gated && read(&job).asks);
-        assert_eq!(End::judge(&read(&job), true), End::Confirmed);
+        assert_eq!(End::classify(&read(&job), true), End::Confirmed);
         job["spec"]["suspend"] = false.into();
         assert!(!read(&job).gated);
-        assert_eq!(End::judge(&read(&job), false), End::Live);
-        assert_eq!(End::judge(&read(&job), true), End::Presumed);
+        assert_eq!(End::classify(&read(&job), false), End::Live);
+        assert_eq!(End::classify(&read(&job), true), End::Presumed);
         let mut failing = job.clone();
         failing["metadata"]["annotations"]["sluice.dev/attempt"] = "timed-out".into();
         failing["spec"]["parallelism"] = 0.into();
         assert!(read(&failing).gated);
         job["status"] = json!({"conditions": [{"type": "Complete", "status": "True"}]});
-        assert_eq!(End::judge(&read(&job), false), End::Confirmed);
+        assert_eq!(End::classify(&read(&job), false), End::Confirmed);
         let asks = json!({"sluice.dev/slots": "gpu"});
         job["spec"] = json!({"suspend": true, "template": {"metadata": {"annotations": asks}}});
         assert!(!read(&job).gated && !read(&job).asks);

@@ -78,7 +78,7 @@ mod write;
 
 pub use assumptions::Assumptions;
 pub use beliefs::{Belief, check_beliefs};
-pub use checker::{Judge, check};
+pub use checker::{HistoryChecker, check};
 pub use quiescence::check_quiescent;
 pub use scenario::{Held, Outcome, Scenario, Scene};
 pub use scope::Scope;

@@ -15,8 +15,8 @@ use super::request::Entry;
 use super::version::{History, Kind, ObjectRef};
 use super::violation::{Invariant, Violation};
 use super::waiters::{LEASES_MAX, grantable};
-use super::who::{Claimant, Who};
-use super::world::World;
+use super::who::{Candidate, Claimant};
+use super::world::ClusterState;
 
 /// How late a controller may be when it handles a claim, in seconds.
 const OVERDUE_SECONDS: i64 = 10;
@@ -24,7 +24,7 @@ const OVERDUE_SECONDS: i64 = 10;
 /// Judges the end of a history: no ended holder is counted, each live one is, and no request waits for free slots.
 #[must_use]
 pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Violation> {
-    let mut world = World::default();
+    let mut world = ClusterState::default();
     for version in history.versions() {
         world.take(version);
     }
@@ -66,11 +66,11 @@ fn counts(limit: &Limit) -> bool {
 }
 
 /// Entries of holders that have ended, or of attempts that were given up.
-fn leftovers(world: &World, place: &ObjectRef, limit: &Limit) -> Vec<String> {
-    let told = |entry: &Entry| match world.who(&entry.uid) {
+fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
+    let told = |entry: &Entry| match world.candidate(&entry.uid) {
         None => Some("which never existed"),
         Some(holder) if is_over(holder, limit) => Some("which has ended"),
-        Some(Who::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
+        Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
             Some("which is gone or was revoked")
         }
         Some(_) if was_released(world, place, limit, &entry.uid) => {
@@ -92,10 +92,10 @@ fn leftovers(world: &World, place: &ObjectRef, limit: &Limit) -> Vec<String> {
 }
 
 /// Whether the holder does not need its lease any more.
-fn is_over(holder: Who<'_>, limit: &Limit) -> bool {
+fn is_over(holder: Candidate<'_>, limit: &Limit) -> bool {
     match holder {
-        Who::Pod(pod) => has_ended(pod, limit),
-        Who::Claim(claim) => {
+        Candidate::Pod(pod) => has_ended(pod, limit),
+        Candidate::Claim(claim) => {
             claim.last.release
                 || matches!(
                     claim.last.phase,
@@ -106,23 +106,23 @@ fn is_over(holder: Who<'_>, limit: &Limit) -> bool {
 }
 
 /// Whether the holder waits, and its attempt is later than that of the entry.
-fn gave_up(holder: Who<'_>, entry: &Entry) -> bool {
+fn gave_up(holder: Candidate<'_>, entry: &Entry) -> bool {
     let (waits, attempt) = match holder {
-        Who::Pod(pod) => (pod.last.gated, pod.last.attempt),
-        Who::Claim(claim) => (claim.last.phase == Phase::Pending, claim.last.attempt),
+        Candidate::Pod(pod) => (pod.last.gated, pod.last.attempt),
+        Candidate::Claim(claim) => (claim.last.phase == Phase::Pending, claim.last.attempt),
     };
     waits && attempt.is_some_and(|it| it > entry.attempt)
 }
 
 /// Live holders that the limit does not count, although their own record names it.
-fn forgotten(world: &World, place: &ObjectRef, limit: &Limit) -> Vec<String> {
-    let lives = |holder: Who<'_>| match holder {
-        Who::Pod(pod) => {
+fn forgotten(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
+    let lives = |holder: Candidate<'_>| match holder {
+        Candidate::Pod(pod) => {
             !pod.last.gated && !pod.gone && !pod.last.is_terminal() && pod.end == End::Live
         }
-        Who::Claim(claim) => claim.holds(),
+        Candidate::Claim(claim) => claim.holds(),
     };
-    let uncounted = world.everybody().filter(|(uid, holder)| {
+    let uncounted = world.candidates().filter(|(uid, holder)| {
         let lease = holder.record().and_then(|it| it.lease_on(place));
         lives(*holder)
             && limit.serves(place, holder.namespace())

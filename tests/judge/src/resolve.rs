@@ -8,7 +8,7 @@ use super::grammar::{Mention, is_segment};
 use super::pod::Pod;
 use super::request::Amount;
 use super::version::ObjectRef;
-use super::world::World;
+use super::world::ClusterState;
 
 /// What a pod asks of one limit or lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,25 +20,25 @@ pub(super) struct Want {
 }
 
 /// Resolves what a pod asks for; says why it cannot.
-pub(super) fn wants(world: &World, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
+pub(super) fn wants(world: &ClusterState, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
     resolved(world, &pod.labels, pod.mentions.clone()?)
 }
 
 /// Resolves what a pod takes for a rate; says why it cannot.
-pub(super) fn rates(world: &World, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
+pub(super) fn rates(world: &ClusterState, pod: &Pod) -> Result<BTreeMap<ObjectRef, Want>, String> {
     resolved(world, &pod.labels, pod.rates.clone()?)
 }
 
 /// Resolves what a claim asks for, which names the worker of a family itself; says why it cannot.
 pub(super) fn claim_wants(
-    world: &World,
+    world: &ClusterState,
     claim: &Claim,
 ) -> Result<BTreeMap<ObjectRef, Want>, String> {
     resolved(world, &BTreeMap::new(), claim.mentions.clone()?)
 }
 
 fn resolved(
-    world: &World,
+    world: &ClusterState,
     labels: &BTreeMap<String, String>,
     mentions: Vec<Mention>,
 ) -> Result<BTreeMap<ObjectRef, Want>, String> {
@@ -54,7 +54,7 @@ fn resolved(
 }
 
 fn serving(
-    world: &World,
+    world: &ClusterState,
     labels: &BTreeMap<String, String>,
     named: ObjectRef,
 ) -> Result<(ObjectRef, Option<ObjectRef>), String> {
@@ -97,7 +97,7 @@ fn serving(
 }
 
 /// The family that has to create this limit. The limit is missing, and its name is that of a worker of the family.
-fn family_of_missing(world: &World, named: &ObjectRef) -> Option<ObjectRef> {
+fn family_of_missing(world: &ClusterState, named: &ObjectRef) -> Option<ObjectRef> {
     let (family, _) = named.name.rsplit_once("--")?;
     let family = ObjectRef::new(named.kind, named.namespace.clone(), family);
     let is_family = world.limit(&family)?.family_label.is_some();

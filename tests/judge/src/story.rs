@@ -11,7 +11,7 @@ use super::limit::{Limit, Status};
 use super::pod::Pod;
 use super::resolve::{claim_wants, wants};
 use super::version::{History, ObjectRef};
-use super::world::World;
+use super::world::ClusterState;
 
 /// Maximum number of lines of a story. Of a longer story, only the end is told.
 const LINES_MAX: usize = 400;
@@ -19,9 +19,9 @@ const LINES_MAX: usize = 400;
 impl History {
     /// Tells what happened to everything of this name, and to every pod and claim that ever held or named it.
     #[must_use]
-    pub fn story(&self, name: &str) -> String {
+    pub fn transcript(&self, name: &str) -> String {
         let cast = self.cast(name);
-        let mut world = World::default();
+        let mut world = ClusterState::default();
         let mut lines = Vec::new();
         for version in self.versions() {
             let change = world.take(version);
@@ -40,17 +40,17 @@ impl History {
             }
         }
         let skipped = lines.len().saturating_sub(LINES_MAX);
-        let mut story = String::new();
+        let mut transcript = String::new();
         if skipped > 0 {
-            let _ = writeln!(story, "({skipped} earlier lines are left out)");
+            let _ = writeln!(transcript, "({skipped} earlier lines are left out)");
         }
         for line in lines.iter().skip(skipped) {
-            let _ = writeln!(story, "{line}");
+            let _ = writeln!(transcript, "{line}");
         }
-        if story.is_empty() {
-            story = format!("nothing of this history is called {name:?}\n");
+        if transcript.is_empty() {
+            transcript = format!("nothing of this history is called {name:?}\n");
         }
-        story
+        transcript
     }
 
     /// Objects of this name, and the pods and claims that they name or that name them.
@@ -69,7 +69,7 @@ impl History {
             }
         }
         let limits = cast.clone();
-        let mut world = World::default();
+        let mut world = ClusterState::default();
         for version in self.versions() {
             let (place, uid, wants) = match world.take(version) {
                 Change::Pod(change) => {

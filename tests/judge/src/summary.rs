@@ -9,8 +9,8 @@ use super::claim::Claim;
 use super::pod::Pod;
 use super::rules::running;
 use super::version::{History, ObjectRef};
-use super::who::Who;
-use super::world::World;
+use super::who::Candidate;
+use super::world::ClusterState;
 
 /// Figures of a whole history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,8 +43,8 @@ pub struct LimitSummary {
 
 impl Summary {
     /// Counts the slots in use, on each limit that was just granted to this holder.
-    fn note_running(&mut self, world: &World, uid: &str) {
-        let record = world.who(uid).and_then(Who::record);
+    fn note_running(&mut self, world: &ClusterState, uid: &str) {
+        let record = world.candidate(uid).and_then(Candidate::record);
         for lease in record.into_iter().flat_map(|record| &record.leases) {
             let Some(current) = world.limit(&lease.limit) else {
                 continue;
@@ -115,7 +115,7 @@ impl History {
     /// Counts what happened.
     #[must_use]
     pub fn summary(&self) -> Summary {
-        let mut world = World::default();
+        let mut world = ClusterState::default();
         let mut summary = Summary::default();
         for version in self.versions() {
             match world.take(version) {

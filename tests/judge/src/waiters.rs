@@ -11,7 +11,7 @@ use super::pod::Pod;
 use super::request::{Amount, Attempt};
 use super::resolve::{Want, claim_wants, rates, wants};
 use super::version::{Kind, ObjectRef};
-use super::world::World;
+use super::world::ClusterState;
 
 /// Maximum number of leases in one status. A full status keeps further requests waiting.
 pub(super) const LEASES_MAX: usize = 1000;
@@ -40,7 +40,7 @@ struct Asker<'a> {
 }
 
 /// Requests that wait although nothing stands in their way.
-pub(super) fn grantable(world: &World) -> Vec<(ObjectRef, String)> {
+pub(super) fn grantable(world: &ClusterState) -> Vec<(ObjectRef, String)> {
     let pods = world.pods.values().filter(|it| !it.gone);
     let claims = world.claims.values().filter(|it| !it.gone);
     let waiters: Vec<Waiter<'_>> = pods
@@ -95,7 +95,7 @@ fn rank<'a>(asker: &Asker<'a>) -> (std::cmp::Reverse<i64>, &'a str, &'a str) {
 }
 
 /// The pod, if only a lack of room can keep it waiting.
-fn waiting_pod<'a>(world: &World, pod: &'a Pod) -> Option<Waiter<'a>> {
+fn waiting_pod<'a>(world: &ClusterState, pod: &'a Pod) -> Option<Waiter<'a>> {
     let waits = pod.gated
         && pod.asks
         && !pod.other_gates
@@ -122,7 +122,7 @@ fn waiting_pod<'a>(world: &World, pod: &'a Pod) -> Option<Waiter<'a>> {
 }
 
 /// The claim, if only a lack of room can keep it waiting.
-fn waiting_claim<'a>(world: &World, claim: &'a Claim) -> Option<Waiter<'a>> {
+fn waiting_claim<'a>(world: &ClusterState, claim: &'a Claim) -> Option<Waiter<'a>> {
     let waits = claim.phase == Phase::Pending
         && !claim.release
         && !claim.deleting
@@ -146,7 +146,7 @@ fn waiting_claim<'a>(world: &World, claim: &'a Claim) -> Option<Waiter<'a>> {
 }
 
 fn waiter<'a>(
-    world: &World,
+    world: &ClusterState,
     asker: Asker<'a>,
     wants: BTreeMap<ObjectRef, Want>,
 ) -> Option<Waiter<'a>> {
@@ -188,7 +188,7 @@ enum Standing {
     Aside,
 }
 
-fn standing(world: &World, asker: &Asker<'_>, place: &ObjectRef, want: &Want) -> Standing {
+fn standing(world: &ClusterState, asker: &Asker<'_>, place: &ObjectRef, want: &Want) -> Standing {
     let family = want.family.as_ref().and_then(|family| world.limit(family));
     let Some(limit) = world.limit(place).or(family) else {
         return if asker.ignores_missing {
@@ -228,7 +228,7 @@ fn standing(world: &World, asker: &Asker<'_>, place: &ObjectRef, want: &Want) ->
 }
 
 /// How many workers of a family have limits.
-fn workers(world: &World, family: Option<&ObjectRef>) -> usize {
+fn workers(world: &ClusterState, family: Option<&ObjectRef>) -> usize {
     let Some(family) = family else { return 0 };
     let prefix = format!("{}--", family.name);
     let is_worker = |place: &ObjectRef| {

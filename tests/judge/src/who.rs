@@ -82,12 +82,12 @@ impl Claimant {
 
 /// A pod or a claim.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Who<'a> {
+pub(super) enum Candidate<'a> {
     Pod(&'a Holder),
     Claim(&'a Claimant),
 }
 
-impl<'a> Who<'a> {
+impl<'a> Candidate<'a> {
     /// Whether it was told that it holds: its gate is gone, or its claim was granted.
     pub(super) fn is_told(self) -> bool {
         match self {

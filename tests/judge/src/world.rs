@@ -13,12 +13,12 @@ use super::limit::Limit;
 use super::pod::Pod;
 use super::request::Entry;
 use super::version::{ObjectRef, Version};
-use super::who::{Claimant, Who};
+use super::who::{Candidate, Claimant};
 use super::write::Write;
 
 /// All objects that exist or existed.
 #[derive(Debug, Default)]
-pub(super) struct World {
+pub(super) struct ClusterState {
     pub(super) places: BTreeMap<ObjectRef, Place>,
     pub(super) pods: BTreeMap<String, Holder>,
     pub(super) claims: BTreeMap<String, Claimant>,
@@ -86,7 +86,7 @@ pub(super) struct Holder {
     pub(super) told_at: Option<i64>,
 }
 
-impl World {
+impl ClusterState {
     pub(super) fn new(assumptions: &Assumptions) -> Self {
         Self {
             clocks_differ_percent: assumptions.clocks_differ_percent(),
@@ -183,16 +183,19 @@ impl World {
     }
 
     /// The pod or claim with this uid.
-    pub(super) fn who(&self, uid: &str) -> Option<Who<'_>> {
-        let pod = self.pods.get(uid).map(Who::Pod);
-        pod.or_else(|| self.claims.get(uid).map(Who::Claim))
+    pub(super) fn candidate(&self, uid: &str) -> Option<Candidate<'_>> {
+        let pod = self.pods.get(uid).map(Candidate::Pod);
+        pod.or_else(|| self.claims.get(uid).map(Candidate::Claim))
     }
 
     /// All pods and claims there ever were.
-    pub(super) fn everybody(&self) -> impl Iterator<Item = (&String, Who<'_>)> {
-        let pods = self.pods.iter().map(|(uid, pod)| (uid, Who::Pod(pod)));
+    pub(super) fn candidates(&self) -> impl Iterator<Item = (&String, Candidate<'_>)> {
+        let pods = self
+            .pods
+            .iter()
+            .map(|(uid, pod)| (uid, Candidate::Pod(pod)));
         let claims = self.claims.iter();
-        pods.chain(claims.map(|(uid, claim)| (uid, Who::Claim(claim))))
+        pods.chain(claims.map(|(uid, claim)| (uid, Candidate::Claim(claim))))
     }
 
     fn take_limit(&mut self, place: ObjectRef, limit: Option<Limit>) -> LimitChange {
@@ -235,8 +238,8 @@ impl World {
         let issued = self.places.get(place).map(|it| &it.issued);
         let is_fresh = |entry: &&Entry| {
             let seen = issued.is_some_and(|it| it.contains(&(entry.uid.clone(), entry.token)));
-            let holder = self.who(&entry.uid);
-            let runs = holder.is_none_or(Who::is_told);
+            let holder = self.candidate(&entry.uid);
+            let runs = holder.is_none_or(Candidate::is_told);
             let untold = runs && entry.token == 0;
             let recorded = holder
                 .and_then(|holder| holder.record()?.lease_on(place))
@@ -264,7 +267,7 @@ impl World {
             if !pod.gated {
                 holder.told_at.get_or_insert(self.now);
             }
-            holder.end = holder.end.max(End::judge(pod, holder.gone));
+            holder.end = holder.end.max(End::classify(pod, holder.gone));
             holder.node_out |= pod
                 .node
                 .as_ref()
@@ -315,7 +318,7 @@ impl World {
     fn gone_for_good(&self, place: &ObjectRef, old: &Limit, new: &Limit) -> Vec<String> {
         let released = self.incarnation(place, &new.uid).map(|it| &it.released);
         let is_over = |uid: &String| {
-            let ended = self.who(uid).is_none_or(|it| it.is_over(new));
+            let ended = self.candidate(uid).is_none_or(|it| it.is_over(new));
             let freed = new.released.contains(uid) || released.is_some_and(|it| it.contains(uid));
             ended || freed
         };

@@ -156,7 +156,7 @@ impl Configuration {
     }
 
     /// Judges what a search found. The error says what is wrong.
-    pub fn judge(&self, report: &Report) -> Result<String, String> {
+    pub fn verify(&self, report: &Report) -> Result<String, String> {
         let states_max = match self.size {
             Size::Small => SMALL_STATES_MAX,
             Size::Large => LARGE_STATES_MAX,
@@ -166,15 +166,19 @@ impl Configuration {
             return Err(format!("has {states} states, more than {states_max}"));
         }
         match self.expected {
-            Expected::Holds => judge_protocol(report),
-            Expected::Breaks { property, steps } => judge_wrong(report, property, steps),
+            Expected::Holds => verify_protocol(report),
+            Expected::Breaks { property, steps } => verify_faulty(report, property, steps),
         }
     }
 }
 
-fn judge_protocol(report: &Report) -> Result<String, String> {
+fn verify_protocol(report: &Report) -> Result<String, String> {
     if let Some(first) = report.counterexamples.first() {
-        return Err(format!("breaks \"{}\"\n{}", first.property, story(first)));
+        return Err(format!(
+            "breaks \"{}\"\n{}",
+            first.property,
+            format_trace(first)
+        ));
     }
     if !report.complete {
         return Err(format!("was stopped after {STEPS_MAX} steps"));
@@ -185,7 +189,7 @@ fn judge_protocol(report: &Report) -> Result<String, String> {
     Ok("holds".to_owned())
 }
 
-fn judge_wrong(report: &Report, property: &str, steps: usize) -> Result<String, String> {
+fn verify_faulty(report: &Report, property: &str, steps: usize) -> Result<String, String> {
     let Some(found) = report
         .counterexamples
         .iter()
@@ -202,14 +206,14 @@ fn judge_wrong(report: &Report, property: &str, steps: usize) -> Result<String, 
     if shortest != steps {
         return Err(format!(
             "breaks \"{property}\" in {shortest} steps, not in {steps}\n{}",
-            story(found)
+            format_trace(found)
         ));
     }
     Ok(format!("breaks \"{property}\" in {steps} steps"))
 }
 
 /// A counterexample as text for people.
-pub fn story(counterexample: &Counterexample) -> String {
+pub fn format_trace(counterexample: &Counterexample) -> String {
     let numbered = counterexample.steps.iter().enumerate();
     let lines: Vec<String> = numbered
         .map(|(at, step)| format!("    {:>2}  {step}", at + 1))

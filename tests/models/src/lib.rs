@@ -32,7 +32,7 @@ mod world;
 
 pub use check::{
     Configuration, Counterexample, Expected, LARGE_STATES_MAX, Report, SMALL_STATES_MAX, Size,
-    story,
+    format_trace,
 };
 
 /// Every configuration of every model.

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use sluice_models::{Configuration, configurations, story};
+use sluice_models::{Configuration, configurations, format_trace};
 
 /// Searches small worlds of Sluice's protocol exhaustively.
 #[derive(Parser)]
@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 /// Searches a configuration and prints the verdict. Returns whether the configuration showed what it has to show.
 fn search(configuration: &Configuration, arguments: &Arguments) -> bool {
     let report = configuration.run(usize::from(arguments.threads));
-    let verdict = configuration.judge(&report);
+    let verdict = configuration.verify(&report);
     let text = match &verdict {
         Ok(text) => text.clone(),
         Err(why) => format!("FAILED: {why}"),
@@ -90,7 +90,7 @@ fn search(configuration: &Configuration, arguments: &Arguments) -> bool {
     );
     if arguments.steps {
         for counterexample in &report.counterexamples {
-            println!("{}", story(counterexample));
+            println!("{}", format_trace(counterexample));
         }
     }
     verdict.is_ok()

@@ -5,14 +5,14 @@ use std::sync::Mutex;
 use std::thread;
 
 use sluice_models::{
-    Configuration, Expected, Report, SMALL_STATES_MAX, Size, configurations, story,
+    Configuration, Expected, Report, SMALL_STATES_MAX, Size, configurations, format_trace,
 };
 
 /// What is wrong with one configuration, or with what configurations.tsv says of it.
 fn failure(configuration: &Configuration) -> Option<String> {
     let name = &configuration.name;
     let report = configuration.run(1);
-    if let Err(why) = configuration.judge(&report) {
+    if let Err(why) = configuration.verify(&report) {
         return Some(format!("{name}: {why}"));
     }
     let states = report.unique_states.to_string();
@@ -60,7 +60,7 @@ fn the_judge_rejects_all_kinds_of_wrong_results() {
     let holds = protocol.run(1);
     let breaks = wrong.run(1);
     let refuses = |configuration: &Configuration, report: &Report, reason: &str| {
-        let why = configuration.judge(report).unwrap_err();
+        let why = configuration.verify(report).unwrap_err();
         assert!(why.contains(reason), "{why}");
     };
     refuses(protocol, &breaks, "breaks \"invariant 1");
@@ -68,7 +68,7 @@ fn the_judge_rejects_all_kinds_of_wrong_results() {
     let mut longer = breaks.clone();
     longer.counterexamples[0].steps.push("one more".to_owned());
     refuses(wrong, &longer, "steps, not in");
-    assert!(story(&longer.counterexamples[0]).contains("one more"));
+    assert!(format_trace(&longer.counterexamples[0]).contains("one more"));
     let mut unreached = holds.clone();
     unreached.unreached.push("something");
     refuses(protocol, &unreached, "never reaches");

@@ -12,7 +12,7 @@ use sluice_sim::bugs::catch::{self, Caught};
 use sluice_sim::bugs::list::{self, Entry};
 use sluice_sim::many::{Batch, run_many};
 use sluice_sim::run::run;
-use sluice_sim::world::trouble::Trouble;
+use sluice_sim::world::trouble::PersistentFault;
 use sluice_sim::{bugs as seeded, crash_points, crew};
 
 /// Simulates clusters with Sluice, one for each seed.
@@ -40,7 +40,7 @@ struct Arguments {
         num_args = 0..,
         require_equals = true
     )]
-    troubles: Option<Vec<Trouble>>,
+    troubles: Option<Vec<PersistentFault>>,
     /// Passes over violations of rules whose names contain this.
     #[arg(long, global = true)]
     ignore: Vec<String>,
@@ -178,7 +178,7 @@ fn traces(batch: &Batch) -> ExitCode {
 
 fn troubles(batch: &Batch) -> ExitCode {
     let mut is_quiet = true;
-    let each = Trouble::ALL.map(|trouble| vec![trouble]);
+    let each = PersistentFault::ALL.map(|trouble| vec![trouble]);
     for troubles in [Vec::new()].into_iter().chain(each) {
         let alone = Batch {
             troubles: Some(troubles.clone()),

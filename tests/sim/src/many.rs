@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::crew;
 use crate::run::{Failure, run};
 use crate::world::plan::Plan;
-use crate::world::trouble::Trouble;
+use crate::world::trouble::PersistentFault;
 use crate::world::{Counts, SECOND};
 
 /// Which seeds to run, and how long.
@@ -22,7 +22,7 @@ pub struct Batch {
     /// On how many threads.
     pub threads: usize,
     /// Troubles for every seed, in place of those that its plan has.
-    pub troubles: Option<Vec<Trouble>>,
+    pub troubles: Option<Vec<PersistentFault>>,
     /// Violations of rules whose names contain one of these are ignored.
     pub ignored: Vec<String>,
 }

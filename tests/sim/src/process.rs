@@ -16,7 +16,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::bugs::{Bug, Liar};
+use crate::bugs::{Bug, FaultyTransport};
 use crate::transport::{Post, Wire};
 
 /// Notices when a runtime would wait for something to happen.
@@ -89,7 +89,7 @@ impl Process {
             }),
             also_ready: None,
         };
-        let way = Wire(Liar::new(post.clone(), bug));
+        let way = Wire(FaultyTransport::new(post.clone(), bug));
         let task = runtime.spawn(async move {
             let _ = run(config, way, told).await;
         });

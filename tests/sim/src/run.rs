@@ -61,10 +61,10 @@ fn explain(plan: Plan, first: &Violation, about: &[String]) -> Failure {
     let story = format!(
         "{:?}\n{}\n{}\nfaults:\n{}\nwhat became durable:\n{}",
         world.plan,
-        world.seats_told(),
+        world.describe_replicas(),
         world.processes.told(world.now()),
         tale.get(skip..).unwrap_or_default().join("\n"),
-        world.server.story(STORY_LINES, &violation.about)
+        world.server.transcript(STORY_LINES, &violation.about)
     );
     Failure {
         seed,

@@ -46,11 +46,11 @@ const NOT_HERE: [(&str, &str); 7] = [
 /// Reads the story of a file, if the simulation can play it.
 pub fn named(file: &str) -> Option<Scenario> {
     let text = std::fs::read_to_string(Path::new(FOLDER).join(file)).ok()?;
-    let story = Scenario::read(file, &text);
-    let commands = story.scenes.iter().flat_map(|scene| &scene.commands);
+    let scenario = Scenario::read(file, &text);
+    let commands = scenario.scenes.iter().flat_map(|scene| &scene.commands);
     let mut words = commands.flatten().filter_map(|word| word.split('=').next());
     let is_unknown = words.any(|word| NOT_HERE.iter().any(|it| it.0 == word));
-    (!is_unknown).then_some(story)
+    (!is_unknown).then_some(scenario)
 }
 
 /// All stories that the simulation can play.
@@ -63,18 +63,18 @@ pub fn all() -> Vec<Scenario> {
 }
 
 /// Plays a story, with a bug or without.
-pub fn run(story: &Scenario, bug: Option<&'static Bug>) -> Result<(), Violation> {
+pub fn run(scenario: &Scenario, bug: Option<&'static Bug>) -> Result<(), Violation> {
     for time in 0..TIMES {
         let plan = Plan {
             bug,
             ..Plan::quiet(time)
         };
-        play(&mut World::new(plan), story)?;
+        play(&mut World::new(plan), scenario)?;
     }
     Ok(())
 }
 
-fn play(world: &mut World, story: &Scenario) -> Result<(), Violation> {
+fn play(world: &mut World, scenario: &Scenario) -> Result<(), Violation> {
     // In the stories people do things that a guard would refuse.
     world.server.setup.guards = false;
     world
@@ -82,7 +82,7 @@ fn play(world: &mut World, story: &Scenario) -> Result<(), Violation> {
         .set_namespace(&PLACE.into(), Default::default());
     let mut ended = BTreeSet::new();
     pass(world, 5, &ended)?;
-    for (number, scene) in story.scenes.iter().enumerate() {
+    for (number, scene) in scenario.scenes.iter().enumerate() {
         for command in &scene.commands {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
             let seconds = carry_out(world, &words, &mut ended);
@@ -93,7 +93,7 @@ fn play(world: &mut World, story: &Scenario) -> Result<(), Violation> {
         while look(world) != expected {
             if seconds == PATIENCE_SECONDS {
                 let now = look(world);
-                let scene = format!("{}, scene {}", story.name, number + 1);
+                let scene = format!("{}, scene {}", scenario.name, number + 1);
                 return wrong(format!("{scene}: it is {now:?} and was to be {expected:?}"));
             }
             pass(world, 1, &ended)?;

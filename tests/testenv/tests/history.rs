@@ -157,12 +157,12 @@ fn pods_are_complete(history: &History, stage: &Stage, first: &str, second: &str
         .iter()
         .filter(|it| it.object.as_ref().is_some_and(|object| !leaving(object)));
     let written: Vec<_> = written.map(|it| it.revision).collect();
-    assert_eq!(written, stage.pod_writes, "{}", history.story("p"));
+    assert_eq!(written, stage.pod_writes, "{}", history.transcript("p"));
     let mut uids: Vec<_> = pods.iter().map(|it| it.uid.as_str()).collect();
     uids.dedup();
     assert_eq!(uids, [first, second]);
     let deletions: Vec<_> = pods.iter().filter(|it| it.object.is_none()).collect();
-    assert_eq!(deletions.len(), 1, "{}", history.story("p"));
+    assert_eq!(deletions.len(), 1, "{}", history.transcript("p"));
     assert_eq!(deletions[0].uid, first);
     let last = deletions[0].previous.as_ref().unwrap();
     assert!(
@@ -234,12 +234,12 @@ async fn every_version_is_recorded_and_judged() {
     );
 
     let none = Assumptions::none();
-    assert_eq!(check(&history, &none), [], "{}", history.story("gpu"));
+    assert_eq!(check(&history, &none), [], "{}", history.transcript("gpu"));
     assert_eq!(
         check_quiescent(&history, &none),
         [],
         "{}",
-        history.story("gpu")
+        history.transcript("gpu")
     );
     let summary = history.summary();
     assert_eq!(summary.grants, 2);
@@ -266,7 +266,7 @@ async fn every_version_is_recorded_and_judged() {
         told,
         [(Invariant::Release, last)],
         "{}",
-        history.story("gpu")
+        history.transcript("gpu")
     );
     assert_eq!(check(&history, &none.written_by_hand(last)), []);
 }

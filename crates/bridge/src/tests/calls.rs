@@ -107,7 +107,7 @@ fn a_thousand_calls_at_once() {
 
     // From a hundred threads, each through the worker to the I/O thread and back.
     let total: usize = thread::scope(|scope| {
-        let ask = |number: usize| {
+        let caller = |number: usize| {
             let (worker, io) = (worker.clone(), io.clone());
             move || {
                 let nested = |_| {
@@ -118,7 +118,7 @@ fn a_thousand_calls_at_once() {
                 (0..10).map(nested).sum::<usize>()
             }
         };
-        let threads: Vec<_> = (0..100).map(|number| scope.spawn(ask(number))).collect();
+        let threads: Vec<_> = (0..100).map(|number| scope.spawn(caller(number))).collect();
         threads
             .into_iter()
             .map(|thread| thread.join().unwrap())
@@ -167,17 +167,17 @@ fn waiting_on_the_io_thread_is_an_error_and_not_a_deadlock() {
 
 #[test]
 fn blocking_calls_work_within_runtimes() {
-    let ask = || io_thread().run(async { tokio::time::sleep(Duration::from_millis(1)).await });
+    let caller = || io_thread().run(async { tokio::time::sleep(Duration::from_millis(1)).await });
     let current = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
-    assert_eq!(current.block_on(async { ask() }), Ok(()));
+    assert_eq!(current.block_on(async { caller() }), Ok(()));
     let several = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .build()
         .unwrap();
     assert_eq!(
-        several.block_on(async { tokio::spawn(async move { ask() }).await.unwrap() }),
+        several.block_on(async { tokio::spawn(async move { caller() }).await.unwrap() }),
         Ok(())
     );
     // Deadlines work even though this runtime has no timers.

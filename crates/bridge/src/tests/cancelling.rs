@@ -10,11 +10,11 @@ fn counter() -> (Arc<AtomicUsize>, impl FnOnce() -> usize + Send + 'static) {
 }
 
 /// Spins until a condition holds.
-fn eventually(what: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !what() {
+fn eventually(condition: impl Fn() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
         assert!(
-            began.elapsed() < LONG,
+            started_at.elapsed() < LONG,
             "timed out waiting for the condition"
         );
         thread::yield_now();
@@ -211,8 +211,8 @@ fn inner_calls_are_cancelled_with_the_outer() {
             let from_closure = inner.run(pending::<()>());
             // Fire-and-forget work is not cancelled.
             let (check_tx, check_rx) = mpsc::channel();
-            let forgotten = async move { check_tx.send(Cancel::current().check()).unwrap() };
-            inner.spawn(forgotten).unwrap();
+            let detached = async move { check_tx.send(Cancel::current().check()).unwrap() };
+            inner.spawn(detached).unwrap();
             let checked = check_rx.recv_timeout(LONG).unwrap();
             send.send((from_closure, checked)).unwrap();
         });
@@ -239,7 +239,7 @@ fn children_are_cancelled_with_parents_and_the_earlier_deadline_counts() {
     assert_eq!(longer.check(), Err(CallError::Cancelled));
     assert_eq!(Cancel::within(Duration::MAX).deadline(), None);
     // A very long chain of children is dropped without overflowing the stack.
-    let deep = (0..1_000_000).fold(parent, |above, _| above.child());
+    let deep = (0..1_000_000).fold(parent, |ancestor, _| ancestor.child());
     assert_eq!(deep.check(), Err(CallError::Cancelled));
 }
 

@@ -136,7 +136,7 @@ fn a_thread_that_does_not_start_is_an_error() {
     assert!(WorkerThread::start("\0").is_err());
     assert!(IoThread::start("\0").is_err());
     // `io_thread` returns a handle like this if the OS cannot create a thread.
-    let none = IoThread::or_refusing("\0");
+    let none = IoThread::start_or_closed("\0");
     let outcome = none.run(async { 1 });
     let CallError::Closed(Closed::NotStarted { reason, .. }) = outcome.unwrap_err() else {
         panic!("unexpected error");

@@ -38,12 +38,12 @@ fn work_takes_its_values_along_and_threads_do_not_keep_them() {
 
 #[test]
 fn destructors_run_in_the_context_of_their_future() {
-    struct Tells(Sender<(bool, Result<(), CallError>)>);
-    impl Drop for Tells {
+    struct DropProbe(Sender<(bool, Result<(), CallError>)>);
+    impl Drop for DropProbe {
         fn drop(&mut self) {
             let tenant = Context::current().value::<Tenant>();
-            let told = (tenant.is_some(), Cancel::current().check());
-            self.0.send(told).unwrap();
+            let report = (tenant.is_some(), Cancel::current().check());
+            self.0.send(report).unwrap();
         }
     }
     let io = io();
@@ -51,17 +51,17 @@ fn destructors_run_in_the_context_of_their_future() {
     cancelled.cancel();
     // Drop the future while it is pending, and before it has started.
     for cancel in [Cancel::within(SHORT), cancelled] {
-        let (send, told) = mpsc::channel();
-        let tells = Tells(send);
+        let (send, report) = mpsc::channel();
+        let probe = DropProbe(send);
         let work = async move {
-            let _tells = tells;
+            let _probe = probe;
             pending::<()>().await;
         };
         let make = || call_with(&io, &cancel, work);
         let outcome = Context::current().with(Tenant("blue")).run(make).result();
         assert_eq!(outcome.err(), cancel.check().err());
         // Work submitted by destructors is cleanup, so it is not cancelled with the call.
-        assert_eq!(told.recv_timeout(LONG), Ok((true, Ok(()))));
+        assert_eq!(report.recv_timeout(LONG), Ok((true, Ok(()))));
     }
 }
 
@@ -89,20 +89,22 @@ fn work_takes_its_span_and_its_subscriber_along() {
         .without_time()
         .finish();
     tracing::subscriber::with_default(subscriber, || {
-        let note = |text: &'static str| move || tracing::info!("{text}");
+        let log_message = |text: &'static str| move || tracing::info!("{text}");
         let _entered = tracing::info_span!("request", id = 7).entered();
-        call(&worker, note("on the worker")).result().unwrap();
+        call(&worker, log_message("on the worker"))
+            .result()
+            .unwrap();
         let waiter = Waiter::new();
         let here = waiter.portal();
         let future = async move {
             tokio::task::yield_now().await;
             tracing::info!("on the I/O thread");
             let inner = tracing::info_span!("inner");
-            let callback = inner.in_scope(|| call(&here, note("called back")));
+            let callback = inner.in_scope(|| call(&here, log_message("called back")));
             callback.await
         };
         waiter.wait(call(&io, future)).unwrap().unwrap();
-        io.spawn(async move { note("spawned")() }).unwrap();
+        io.spawn(async move { log_message("spawned")() }).unwrap();
         assert_eq!(io.drain(LONG), 0);
         io.submit(Job::new(|| ())).unwrap_err();
         worker.submit(Job::new(|| panic!("on purpose"))).unwrap();

@@ -11,8 +11,8 @@ fn callbacks_run_in_order_on_the_thread_that_waits() {
         move || {
             for number in 0..200 {
                 let order = order.clone();
-                let note = move || order.lock().unwrap().push((number, thread::current().id()));
-                portal.submit(Job::new(note)).unwrap();
+                let record = move || order.lock().unwrap().push((number, thread::current().id()));
+                portal.submit(Job::new(record)).unwrap();
             }
         }
     };
@@ -55,21 +55,21 @@ fn callbacks_after_the_wait_are_refused() {
 #[test]
 fn a_waiter_has_a_deadline_and_cancels_the_call_and_its_callbacks() {
     let worker = worker();
-    let (how, refused) = in_time(|time| {
+    let (result, refused) = in_time(|time| {
         let (stopped, stop) = mpsc::channel();
         let waiter = Waiter::within(time);
         let here = waiter.portal();
         let outer = call(&worker, move || {
-            let how = until_cancelled();
+            let result = until_cancelled();
             // Use a fresh `Cancel`, so that this call fails because the portal is closed and not
             // because of cancellation.
             let refused = call_with(&here, &Cancel::new(), || ()).result();
-            stopped.send((how, refused)).unwrap();
+            stopped.send((result, refused)).unwrap();
         });
         assert_eq!(waiter.wait(outer), Err(CallError::TimedOut));
         stop.recv_timeout(LONG).ok()
     });
-    assert_eq!(how, Err(CallError::Cancelled));
+    assert_eq!(result, Err(CallError::Cancelled));
     assert!(is_ended(refused));
 
     // A callback that is still queued at cancellation does not run.

@@ -5,41 +5,41 @@
 
 use std::sync::Arc;
 
-use super::begin::{AcquireRequest, PendingAcquire, follow};
-use super::{Slots, go_on};
+use super::begin::{AcquireRequest, PendingAcquire, spawn_task};
+use super::{Slots, wait_in_process};
 use crate::data::AcquireError;
-use crate::engine::{Counted, Engine};
-use crate::hold::{EventKind, Hold, Intent, Lent, Under};
+use crate::engine::{Engine, TaskCountGuard};
+use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
 use crate::store::{AtOnce, Direct, Holder, NewClaim};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 
 /// The user recorded on all claims in an in-process store.
-const DIRECT_USER: &str = "embedded";
+const IN_PROCESS_USER: &str = "embedded";
 
 /// Starts an acquisition from an in-process store. Spawns a claim task only if the request has to
 /// wait.
-pub(crate) fn begin_at_once(
+pub(crate) fn begin_in_process(
     engine: &Arc<Engine>,
     direct: &dyn Direct,
     mut request: AcquireRequest,
 ) -> Result<PendingAcquire, AcquireError> {
-    let name = engine.direct_name();
+    let name = engine.in_process_name();
     let since = engine.now();
     let hold = Arc::new(Hold::new(engine.clock(), Arc::clone(&name)));
-    let task = engine.count(&hold)?;
-    let takes = request.plan.spec.kind == ClaimKind::RateLimit;
+    let task = engine.track_task(&hold)?;
+    let is_take = request.plan.spec.kind == ClaimKind::RateLimit;
     let is_tolerant = request.plan.spec.if_missing == ClaimIfMissing::Ignore;
     let ignores_missing = is_tolerant.then(|| request.plan.clone());
     let mut spec = request.plan.spec;
     engine.session().clone_into(&mut spec.session);
-    spec.user = DIRECT_USER.to_owned();
+    spec.user = IN_PROCESS_USER.to_owned();
     let holder: Arc<dyn Holder> = Arc::clone(&hold) as _;
     let claimed = match direct.claim(NewClaim { name, spec }, holder) {
         Ok(claimed) => claimed,
         Err(error) => {
-            engine.uncount(task);
-            let shown = &request.plan.shown;
-            return Err(AcquireError::Invalid(format!("{shown}: {error}")));
+            engine.untrack_task(task);
+            let description = &request.plan.summary;
+            return Err(AcquireError::Invalid(format!("{description}: {error}")));
         }
     };
     match claimed {
@@ -49,45 +49,50 @@ pub(crate) fn begin_at_once(
                 let missing = wanted.missing(&granted, engine.store().namespace());
                 hold.grant(|it| it.missing = missing);
             }
-            let (uid, shown) = (Some(id.as_str()), request.plan.shown);
-            let event = engine.events().emit(hold.name(), uid, &shown, || {
+            let (uid, description) = (Some(id.as_str()), request.plan.summary);
+            let event = engine.events().emit(hold.name(), uid, &description, || {
                 let waited = engine.now().at_most_since(since);
                 EventKind::Acquired { waited }
             });
             // Slots taken from a rate limit have no `Released` event.
-            hold.set_acquired_event(if takes { 0 } else { event });
-            let lent = Lent {
-                under: Under::Store(id.clone(), Arc::clone(engine.store())),
-                shown,
+            hold.set_acquired_event(if is_take { 0 } else { event });
+            let inline = InlineGuard {
+                backing: BackingClaim::Store(id.clone(), Arc::clone(engine.store())),
+                description,
                 since,
                 events: Arc::clone(engine.events()),
             };
-            let counts = Arc::clone(engine);
-            hold.begin_lent(lent, move |intent| {
-                if let Some(store) = counts.store().direct() {
+            let tracker = Arc::clone(engine);
+            hold.begin_inline(inline, move |intent| {
+                if let Some(store) = tracker.store().direct() {
                     match intent {
                         Intent::Keep => {}
                         Intent::Release => store.give_back(&id),
                         Intent::Detach | Intent::Yield => drop(store.let_go(&id)),
                     }
                 }
-                counts.uncount(task);
+                tracker.untrack_task(task);
             });
-            if takes {
+            if is_take {
                 // Slots taken from a rate limit are not held; they refill over time.
-                hold.intend(Intent::Release);
+                hold.set_intent(Intent::Release);
             }
-            let slots = Slots::of(hold, Arc::clone(engine));
-            Ok(PendingAcquire::held_already(slots))
+            let slots = Slots::new(hold, Arc::clone(engine));
+            Ok(PendingAcquire::ready(slots))
         }
         AtOnce::Waits(id, mut spec) => {
             spec.user.clear();
             spec.session.clear();
             request.plan.spec = spec;
-            let counted = Counted::new(engine, task);
-            Ok(follow(engine, counted, hold, |counted, hold, reply| {
-                go_on(counted, hold, request, reply, id, since)
-            }))
+            let task_guard = TaskCountGuard::new(engine, task);
+            Ok(spawn_task(
+                engine,
+                task_guard,
+                hold,
+                |task_guard, hold, reply| {
+                    wait_in_process(task_guard, hold, request, reply, id, since)
+                },
+            ))
         }
     }
 }

@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::diagnosis::diagnose;
-use super::{AcquireRequest, Recalled, Reply};
+use super::{AcquireRequest, RecallCallback, Reply};
 use crate::data::{AcquireError, Explanation, Plan, Stamp, seconds, sleep};
 use crate::engine::Engine;
-use crate::hold::{EventKind, Events, Hold, Intent};
+use crate::hold::{EventKind, EventSink, Hold, Intent};
 use crate::store::why;
 
 /// How long an acquisition waits before the cause is logged.
@@ -21,7 +21,7 @@ const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// Why the caller stopped waiting for an acquisition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GaveUp {
+pub(crate) enum GiveUpReason {
     /// The timeout expired.
     TimedOut,
     /// The caller's token was cancelled.
@@ -29,7 +29,7 @@ pub(crate) enum GaveUp {
     /// The client was closed.
     Closed,
     /// The guard was released or its future was dropped.
-    Ended(Intent),
+    GuardDropped(Intent),
 }
 
 /// The caller of an acquisition.
@@ -39,16 +39,16 @@ pub(crate) struct Caller {
     plan: Arc<Plan>,
     /// `None` once the result has been sent.
     reply: Option<Reply>,
-    begun: Stamp,
+    started: Stamp,
     deadline: Option<Instant>,
     tried_once: bool,
     retries_within: Duration,
     cancel: Option<CancellationToken>,
     explanation: Option<Explanation>,
-    recalled: Option<Recalled>,
+    recalled: Option<RecallCallback>,
     closing: watch::Receiver<bool>,
     intents: watch::Receiver<Intent>,
-    ended: bool,
+    guard_dropped: bool,
 }
 
 impl Caller {
@@ -58,24 +58,24 @@ impl Caller {
         request: AcquireRequest,
         reply: Reply,
     ) -> Self {
-        let deadline = request.patience;
+        let deadline = request.timeout;
         let caller = Self {
             engine: Arc::clone(engine),
             hold: Arc::clone(hold),
             plan: Arc::new(request.plan),
             reply: Some(reply),
-            begun: engine.now(),
+            started: engine.now(),
             deadline: deadline.and_then(|time| Instant::now().checked_add(time)),
             tried_once: request.tried_once,
             retries_within: request.retries_within,
             cancel: request.cancel,
             explanation: request.explanation,
-            recalled: request.recalled,
+            recalled: request.on_recall,
             closing: engine.closing(),
             intents: hold.intents(),
-            ended: false,
+            guard_dropped: false,
         };
-        if Events::is_logged() && !hold.is_kept() {
+        if EventSink::is_logged() && !hold.is_pooled() {
             caller.log_long_wait();
         }
         caller
@@ -90,11 +90,11 @@ impl Caller {
             let (Some(engine), Some(hold)) = (engine.upgrade(), hold.upgrade()) else {
                 return;
             };
-            if hold.belief().is_some() || hold.intent() != Intent::Keep {
+            if hold.lease_state().is_some() || hold.intent() != Intent::Keep {
                 return;
             }
             if let Ok((why, _)) = diagnose(&engine, &hold, plan.wanted(), LONG_WAIT, false).await {
-                info!(target: "sluice::client", request = plan.shown, why, "waiting");
+                info!(target: "sluice::client", request = plan.summary, why, "waiting");
             }
         });
     }
@@ -120,17 +120,17 @@ impl Caller {
 
     /// Waits until the caller gives up, and sends it the matching error. After the result has been
     /// sent, only waits for the guard to be dropped.
-    pub(crate) async fn gives_up(&mut self) -> GaveUp {
-        let waits = self.reply.is_some();
-        let (has_ended, deadline) = (self.ended, self.deadline);
+    pub(crate) async fn gives_up(&mut self) -> GiveUpReason {
+        let is_waiting = self.reply.is_some();
+        let (was_dropped, deadline) = (self.guard_dropped, self.deadline);
         let (intents, closing, cancel) = (&mut self.intents, &mut self.closing, &self.cancel);
-        let ended = async {
-            if has_ended {
+        let dropped = async {
+            if was_dropped {
                 std::future::pending::<()>().await;
             }
-            let ended = intents.wait_for(|intent| *intent != Intent::Keep);
+            let dropped = intents.wait_for(|intent| *intent != Intent::Keep);
             // `self.hold` owns the sender, so it outlives this receiver.
-            ended.await.map_or(Intent::Release, |intent| *intent)
+            dropped.await.map_or(Intent::Release, |intent| *intent)
         };
         let cancelled = async {
             match cancel {
@@ -141,41 +141,41 @@ impl Caller {
         let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let why = tokio::select! {
             biased;
-            intent = ended => GaveUp::Ended(intent),
-            _ = closing.wait_for(|closing| *closing), if waits => GaveUp::Closed,
-            () = cancelled, if waits => GaveUp::Cancelled,
-            () = sleep(left), if waits => GaveUp::TimedOut,
+            intent = dropped => GiveUpReason::GuardDropped(intent),
+            _ = closing.wait_for(|closing| *closing), if is_waiting => GiveUpReason::Closed,
+            () = cancelled, if is_waiting => GiveUpReason::Cancelled,
+            () = sleep(left), if is_waiting => GiveUpReason::TimedOut,
         };
-        self.ended |= matches!(why, GaveUp::Ended(_));
+        self.guard_dropped |= matches!(why, GiveUpReason::GuardDropped(_));
         self.give_up(why);
         why
     }
 
-    fn give_up(&mut self, why: GaveUp) {
+    fn give_up(&mut self, why: GiveUpReason) {
         match why {
-            GaveUp::Ended(Intent::Yield) => self.fail(AcquireError::IdConflict {
+            GiveUpReason::GuardDropped(Intent::Yield) => self.fail(AcquireError::IdConflict {
                 id: self.hold.name().to_owned(),
                 detail: "a later acquisition by this client took it over".to_owned(),
             }),
-            GaveUp::Ended(_) => self.reply = None,
-            GaveUp::Closed => self.fail(AcquireError::Closed),
-            GaveUp::Cancelled => {
-                let request = self.plan.shown.clone();
+            GiveUpReason::GuardDropped(_) => self.reply = None,
+            GiveUpReason::Closed => self.fail(AcquireError::Closed),
+            GiveUpReason::Cancelled => {
+                let request = self.plan.summary.clone();
                 self.fail(AcquireError::Cancelled { request });
             }
-            GaveUp::TimedOut if self.tried_once => {
-                let silent = match self.hold.uid().is_empty() {
+            GiveUpReason::TimedOut if self.tried_once => {
+                let cause = match self.hold.uid().is_empty() {
                     true => "the API server did not respond",
-                    false => why::UNANSWERED,
+                    false => why::NO_CONTROLLER,
                 };
                 let why = format!(
-                    "{}: {silent} after {} s",
-                    self.plan.shown,
+                    "{}: {cause} after {} s",
+                    self.plan.summary,
                     self.waited().as_secs()
                 );
                 self.fail(AcquireError::Unavailable(why));
             }
-            GaveUp::TimedOut => self.late(false),
+            GiveUpReason::TimedOut => self.fail_with_timeout(false),
         }
     }
 
@@ -188,29 +188,29 @@ impl Caller {
 
     /// Returns how long the caller has been waiting.
     pub(crate) fn waited(&self) -> Duration {
-        self.engine.now().at_most_since(self.begun)
+        self.engine.now().at_most_since(self.started)
     }
 
     /// Notifies the caller of the grant. Returns false if the caller is gone.
     pub(crate) fn succeed(&mut self) -> bool {
         let now = self.engine.now();
         self.hold.grant(|it| it.notified_at = Some(now));
-        self.answer(Ok(()))
+        self.send_result(Ok(()))
     }
 
     /// Sends an error to the caller.
     pub(crate) fn fail(&mut self, error: AcquireError) {
-        self.answer(Err(error));
+        self.send_result(Err(error));
     }
 
     /// Handles a timeout reported by the controller.
     pub(crate) fn timed_out(&mut self) {
         let waited = self.waited();
         if waited >= self.retries_within {
-            return self.late(true);
+            return self.fail_with_timeout(true);
         }
         self.fail(AcquireError::Timeout {
-            request: self.plan.shown.clone(),
+            request: self.plan.summary.clone(),
             waited,
             detail: String::new(),
         });
@@ -218,21 +218,21 @@ impl Caller {
 
     /// Sends a timeout error that explains what blocked the request. Unless the controller reported
     /// the timeout (`from_controller`), also checks that the API server is still responding.
-    fn late(&mut self, is_answered: bool) {
+    fn fail_with_timeout(&mut self, from_controller: bool) {
         let Some(reply) = self.reply.take() else {
             return;
         };
         let waited = self.waited();
         let claim = self.hold.name().to_owned();
         let uid = Some(self.hold.uid()).filter(|uid| !uid.is_empty());
-        let shown = &self.plan.shown;
-        let told = || EventKind::TimedOut { waited };
+        let description = &self.plan.summary;
+        let kind = || EventKind::TimedOut { waited };
         let events = self.engine.events();
-        events.emit(&claim, uid.as_deref(), shown, told);
-        let (request, wanted) = (shown.clone(), self.plan.wanted());
-        let diagnosis = diagnose(&self.engine, &self.hold, wanted, waited, !is_answered);
+        events.emit(&claim, uid.as_deref(), description, kind);
+        let (request, wanted) = (description.clone(), self.plan.wanted());
+        let diagnosis = diagnose(&self.engine, &self.hold, wanted, waited, !from_controller);
         let explanation = self.explanation.clone();
-        let mut answer = Box::pin(async move {
+        let mut respond = Box::pin(async move {
             let error = match diagnosis.await {
                 Ok((detail, obstacles)) => {
                     if let Some(explanation) = explanation {
@@ -253,14 +253,14 @@ impl Caller {
             let _ = reply.send(Err(error));
         });
         // Start the diagnosis before the claim is released and loses its queue position.
-        if answer.as_mut().now_or_never().is_none() {
-            self.engine.spawn(answer);
+        if respond.as_mut().now_or_never().is_none() {
+            self.engine.spawn(respond);
         }
     }
 
     /// Sends the result, at most once. Returns whether the caller received it.
-    fn answer(&mut self, answer: Result<(), AcquireError>) -> bool {
+    fn send_result(&mut self, result: Result<(), AcquireError>) -> bool {
         let reply = self.reply.take();
-        reply.is_some_and(|reply| reply.send(answer).is_ok())
+        reply.is_some_and(|reply| reply.send(result).is_ok())
     }
 }

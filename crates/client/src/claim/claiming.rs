@@ -14,7 +14,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::messages::{Answer, Call, Moment};
+use super::messages::{EventContext, StoreCall, StoreResponse};
 use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp};
 use crate::engine::place;
 use crate::hold::Origin;
@@ -22,19 +22,19 @@ use crate::store::{ClaimVersion, StoreError, Swap};
 use sluice_api::claim::{ClaimPhase, PodReference};
 
 /// How long the server may be unresponsive before the acquisition fails.
-const UNANSWERED_MAX: Duration = Duration::from_secs(30);
+const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Like [`NO_RESPONSE_TIMEOUT`], for a try-once request.
-const TRY_UNANSWERED_MAX: Duration = Duration::from_secs(1);
+const TRY_ONCE_NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a finished claim to be deleted, which frees its name.
-const ROOM_MAX: Duration = Duration::from_secs(120);
+const NAME_FREE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Initial retry backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum retry backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The immutable parameters of an acquisition.
 #[derive(Clone, Debug)]
-pub(super) struct ClaimTerms {
+pub(super) struct AcquireParams {
     pub(super) plan: Arc<Plan>,
     /// Name of the claim.
     pub(super) name: String,
@@ -43,9 +43,9 @@ pub(super) struct ClaimTerms {
     pub(super) namespace: String,
     /// UID of the claim that an earlier acquisition by this client held under this name and has
     /// given up.
-    pub(super) former: Option<String>,
+    pub(super) previous: Option<String>,
     /// Whether an earlier create of this name by this client has an unknown outcome.
-    pub(super) unanswered: bool,
+    pub(super) create_in_doubt: bool,
     /// The detached claim to resume, and the pod of this process.
     pub(super) detached: Option<(ClaimRef, Option<PodReference>)>,
 }
@@ -60,70 +60,70 @@ pub(super) struct Claimed {
 /// The state of an acquisition that has no claim yet.
 #[derive(Debug)]
 pub(super) struct Claiming {
-    terms: Arc<ClaimTerms>,
+    params: Arc<AcquireParams>,
     /// The request to send next. If `None`, `default_request` chooses one.
-    next: Option<Call>,
+    next: Option<StoreCall>,
     /// Start and length of the delay before the next request.
-    pause: (Stamp, Duration),
+    delay: (Stamp, Duration),
     backoff: Backoff,
     /// The authenticated user name, once it has been queried.
     user: Option<String>,
     /// Limits that may have to be created first.
     limits: Vec<String>,
-    unanswered_since: Option<Stamp>,
+    failing_since: Option<Stamp>,
     /// When a finished claim was first found occupying the name.
     taken_since: Option<Stamp>,
     /// When the first create was sent.
     first_sent: Option<Stamp>,
     /// Whether a create got no response, and so may still be applied.
-    open: bool,
+    in_doubt: bool,
     /// The last takeover sent. Even if it was rejected, an earlier one with the same sequence
     /// number may have been applied.
-    swap: Option<Swapped>,
+    swap: Option<PendingTakeover>,
     /// Whether this process has locked the claim name in its pod. Only needed for pod-bound claims.
-    name_taken: bool,
+    name_locked: bool,
 }
 
 /// A takeover that has been sent.
 #[derive(Debug)]
-struct Swapped {
+struct PendingTakeover {
     swap: Swap,
     sent: Stamp,
     /// Whether the previous holder is known to have given up the claim.
-    former_ended: bool,
+    predecessor_stopped: bool,
 }
 
 /// The result of a step; `None` if there is no claim yet.
 type Step = Result<Option<Claimed>, AcquireError>;
 
 impl Claiming {
-    pub(super) fn new(terms: Arc<ClaimTerms>, limits: Vec<String>) -> Self {
+    pub(super) fn new(params: Arc<AcquireParams>, limits: Vec<String>) -> Self {
         Self {
-            terms,
+            params,
             next: None,
-            pause: (Stamp::default(), Duration::ZERO),
-            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            delay: (Stamp::default(), Duration::ZERO),
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             user: None,
             limits,
-            unanswered_since: None,
+            failing_since: None,
             taken_since: None,
             first_sent: None,
-            open: false,
+            in_doubt: false,
             swap: None,
-            name_taken: false,
+            name_locked: false,
         }
     }
 
     /// Returns the time until the next request is due.
     pub(super) fn due_in(&self, now: Stamp) -> Duration {
-        let (since, pause) = self.pause;
-        pause.saturating_sub(now.at_most_since(since))
+        let (since, delay) = self.delay;
+        delay.saturating_sub(now.at_most_since(since))
     }
 
     /// Returns the next request, which the caller must send immediately.
-    pub(super) fn send(&mut self, now: Stamp) -> Call {
-        let request = self.next.take().unwrap_or_else(|| self.missing());
-        if matches!(request, Call::Create(_)) {
+    pub(super) fn send(&mut self, now: Stamp) -> StoreCall {
+        let request = self.next.take().unwrap_or_else(|| self.default_request());
+        if matches!(request, StoreCall::Create(_)) {
             self.first_sent.get_or_insert(now);
         }
         request
@@ -131,131 +131,136 @@ impl Claiming {
 
     /// Returns the request for the first missing prerequisite: the user name, a limit, or the claim
     /// itself.
-    fn missing(&self) -> Call {
-        if self.terms.detached.is_some() {
-            return Call::Read;
+    fn default_request(&self) -> StoreCall {
+        if self.params.detached.is_some() {
+            return StoreCall::Read;
         }
         match (&self.user, self.limits.last()) {
-            (None, _) => Call::User,
-            (Some(_), Some(key)) => Call::Limit(key.clone()),
-            (Some(user), None) => Call::Create(user.clone()),
+            (None, _) => StoreCall::User,
+            (Some(_), Some(key)) => StoreCall::Limit(key.clone()),
+            (Some(user), None) => StoreCall::Create(user.clone()),
         }
     }
 
     /// Returns whether a create with an unknown outcome may still be applied.
-    pub(super) fn is_open(&self) -> bool {
-        self.open
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.in_doubt
     }
 
     /// Returns the UID of a claim whose takeover has an unknown outcome. The previous holder may
     /// still be using it.
-    pub(super) fn may_have_swapped(&self) -> Option<&str> {
+    pub(super) fn takeover_in_doubt(&self) -> Option<&str> {
         self.swap.as_ref().map(|it| it.swap.at.uid.as_str())
     }
 
     /// Handles the response to a request.
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
-        request: &Call,
-        answer: Result<Answer, StoreError>,
-        at: &Moment,
+        request: &StoreCall,
+        response: Result<StoreResponse, StoreError>,
+        cx: &EventContext,
     ) -> Step {
-        match (request, answer) {
-            (Call::User, Ok(Answer::User(user))) => {
+        match (request, response) {
+            (StoreCall::User, Ok(StoreResponse::User(user))) => {
                 self.user = Some(user);
                 Ok(None)
             }
-            (Call::Limit(_), Ok(_) | Err(StoreError::Exists(_))) => {
+            (StoreCall::Limit(_), Ok(_) | Err(StoreError::Exists(_))) => {
                 self.limits.pop();
                 Ok(None)
             }
-            (Call::Limit(key), Err(StoreError::Forbidden(why))) => Err(AcquireError::Forbidden(
-                format!("failed to create missing limit {key}: {why}"),
-            )),
-            (Call::Create(_), Ok(Answer::Written(claim))) => Ok(Some(self.created(claim, at))),
-            (Call::Create(_), Err(StoreError::Exists(_))) => self.at_once(Call::Read),
-            (Call::Read, Ok(Answer::Found { claim, settled })) => {
-                self.unanswered_since = None;
-                match self.terms.detached.is_some() {
-                    true => self.found_detached(&claim, at),
-                    false => self.found(&claim, settled, at),
+            (StoreCall::Limit(key), Err(StoreError::Forbidden(why))) => Err(
+                AcquireError::Forbidden(format!("failed to create missing limit {key}: {why}")),
+            ),
+            (StoreCall::Create(_), Ok(StoreResponse::Written(claim))) => {
+                Ok(Some(self.created(claim, cx)))
+            }
+            (StoreCall::Create(_), Err(StoreError::Exists(_))) => self.send_next(StoreCall::Read),
+            (StoreCall::Read, Ok(StoreResponse::Found { claim, settled })) => {
+                self.failing_since = None;
+                match self.params.detached.is_some() {
+                    true => self.found_detached(&claim, cx),
+                    false => self.found(&claim, settled, cx),
                 }
             }
-            (Call::Read, Ok(_)) if self.terms.detached.is_some() => {
+            (StoreCall::Read, Ok(_)) if self.params.detached.is_some() => {
                 Err(self.missing_claim("the claim no longer exists because its lease expired"))
             }
-            (Call::TakeName, Ok(_)) => {
-                self.name_taken = true;
-                self.at_once(Call::Read)
+            (StoreCall::LockName, Ok(_)) => {
+                self.name_locked = true;
+                self.send_next(StoreCall::Read)
             }
-            (Call::TakeOver(_), Ok(Answer::Written(claim))) => Ok(self.taken_over(claim, at)),
+            (StoreCall::TakeOver(_), Ok(StoreResponse::Written(claim))) => {
+                Ok(self.taken_over(claim, cx))
+            }
             // The claim was deleted or has changed since it was read; the next request determines
             // which.
             (
-                Call::TakeOver(_) | Call::Delete(_) | Call::Release(..),
+                StoreCall::TakeOver(_) | StoreCall::Delete(_) | StoreCall::Release(..),
                 Err(StoreError::NotFound(_) | StoreError::Refused(_)),
             )
-            | (_, Ok(_)) => self.later(at),
+            | (_, Ok(_)) => self.back_off(cx),
             (_, Err(error @ StoreError::Unknown(_))) => {
-                self.open |= matches!(request, Call::Create(_));
-                self.again(&error, at)
+                self.in_doubt |= matches!(request, StoreCall::Create(_));
+                self.retry(&error, cx)
             }
-            (_, Err(error @ StoreError::Busy { .. })) => self.again(&error, at),
-            (_, Err(error)) => Err(self.refusal(error)),
+            (_, Err(error @ StoreError::Busy { .. })) => self.retry(&error, cx),
+            (_, Err(error)) => Err(self.map_error(error)),
         }
     }
 
     /// Retries after a timeout or an overload response, or fails if those have persisted for too
     /// long.
-    fn again(&mut self, error: &StoreError, at: &Moment) -> Step {
-        let since = *self.unanswered_since.get_or_insert(at.now);
-        let most = match self.terms.plan.timeout {
-            Some(Duration::ZERO) => TRY_UNANSWERED_MAX,
-            _ => UNANSWERED_MAX,
+    fn retry(&mut self, error: &StoreError, cx: &EventContext) -> Step {
+        let since = *self.failing_since.get_or_insert(cx.now);
+        let timeout = match self.params.plan.timeout {
+            Some(Duration::ZERO) => TRY_ONCE_NO_RESPONSE_TIMEOUT,
+            _ => NO_RESPONSE_TIMEOUT,
         };
-        if at.now.at_most_since(since) > most {
+        if cx.now.at_most_since(since) > timeout {
             return Err(self.unavailable(&error.to_string()));
         }
-        self.later(at)
+        self.back_off(cx)
     }
 
     /// Decides what to do with an existing claim of this name.
-    fn found(&mut self, found: &Arc<ClaimVersion>, settled: bool, at: &Moment) -> Step {
-        let terms = Arc::clone(&self.terms);
-        let plan = &terms.plan;
+    fn found(&mut self, found: &Arc<ClaimVersion>, settled: bool, cx: &EventContext) -> Step {
+        let params = Arc::clone(&self.params);
+        let plan = &params.plan;
         if found.is_ending() {
-            return self.make_room(found, at);
+            return self.wait_for_deletion(found, cx);
         }
-        if self.has_swapped(found) {
-            return Ok(self.taken_over(Arc::clone(found), at));
+        if self.takeover_applied(found) {
+            return Ok(self.taken_over(Arc::clone(found), cx));
         }
-        let own = found.spec.session == terms.session;
-        let former = terms.former.as_deref() == Some(found.uid.as_str());
+        let own = found.spec.session == params.session;
+        let previous = params.previous.as_deref() == Some(found.uid.as_str());
         // A clone of this process has the same session, so a matching session is not enough.
         let is_untouched = found.spec.renew.seq == 0 && !settled;
-        let is_lost_answer = (self.open || terms.unanswered) && !former && is_untouched;
-        if own && is_lost_answer && plan.difference(&found.spec, &found.spec.user).is_none() {
-            return Ok(Some(self.created(Arc::clone(found), at)));
+        let is_lost_response =
+            (self.in_doubt || params.create_in_doubt) && !previous && is_untouched;
+        if own && is_lost_response && plan.difference(&found.spec, &found.spec.user).is_none() {
+            return Ok(Some(self.created(Arc::clone(found), cx)));
         }
         let user = self.user.as_deref().unwrap_or_default();
         if plan.id.is_none() && plan.pod.is_some() {
             // The claim predates a restart of this container. We hold its name lock, so no process
             // in this network namespace is using it.
-            let unused = place::names_prove(&found.spec.session, &terms.session);
+            let unused = place::lock_proves_exit(&found.spec.session, &params.session);
             if found.spec.user != user || found.spec.pod_ref != plan.spec.pod_ref {
                 let why = "its name is used by a claim of another user or pod";
                 return Err(self.conflict(why));
             }
-            let mut former = found.spec.clone();
+            let mut previous = found.spec.clone();
             if found.status.phase == ClaimPhase::Granted {
                 // The timeout is irrelevant once the claim is granted.
-                former.timeout_seconds = plan.spec.timeout_seconds;
+                previous.timeout_seconds = plan.spec.timeout_seconds;
             }
-            return match plan.difference(&former, user) {
+            return match plan.difference(&previous, user) {
                 // A reusable claim cannot be taken over: its use count, and hence its next token,
                 // is unknown.
-                None if !found.spec.reusable => self.take_over(found, unused, at),
-                _ if unused => self.at_once(Call::Release(found.at(), found.spec.renew.seq)),
+                None if !found.spec.reusable => self.take_over(found, unused, cx),
+                _ if unused => self.send_next(StoreCall::Release(found.at(), found.spec.renew.seq)),
                 _ => Err(self.conflict(
                     "its name belongs to a process of this pod in another network namespace, which may still be using it",
                 )),
@@ -270,20 +275,20 @@ impl Claiming {
         }
         // If the session is no longer ours, another process has taken over the claim and may be
         // using it.
-        self.take_over(found, former && own, at)
+        self.take_over(found, previous && own, cx)
     }
 
     /// Takes over a detached claim, whose previous holder is known to have given it up.
-    fn found_detached(&mut self, found: &Arc<ClaimVersion>, at: &Moment) -> Step {
-        let terms = Arc::clone(&self.terms);
-        let Some((claim, pod)) = &terms.detached else {
-            return self.later(at);
+    fn found_detached(&mut self, found: &Arc<ClaimVersion>, cx: &EventContext) -> Step {
+        let params = Arc::clone(&self.params);
+        let Some((claim, pod)) = &params.detached else {
+            return self.back_off(cx);
         };
         if found.uid != claim.uid {
             return Err(self.missing_claim("the claim no longer exists because its lease expired"));
         }
-        if self.has_swapped(found) {
-            return Ok(self.taken_over(Arc::clone(found), at));
+        if self.takeover_applied(found) {
+            return Ok(self.taken_over(Arc::clone(found), cx));
         }
         if found.spec.session != claim.session {
             return Err(self.conflict("it has already been resumed"));
@@ -292,41 +297,46 @@ impl Claiming {
             return Err(self.missing_claim("the claim is no longer granted"));
         }
         match &found.spec.pod_ref {
-            Some(lives_as) if pod.as_ref() != Some(lives_as) => {
+            Some(bound_pod) if pod.as_ref() != Some(bound_pod) => {
                 Err(AcquireError::Invalid(format!(
                     "claim {} is bound to pod {}: only a client in that pod (ClientBuilder::pod) can resume it",
-                    claim.name, lives_as.name
+                    claim.name, bound_pod.name
                 )))
             }
             // The previous process unlocks the name shortly after detaching the claim.
-            Some(_) if !self.name_taken => self.at_once(Call::TakeName),
-            _ => self.take_over(found, true, at),
+            Some(_) if !self.name_locked => self.send_next(StoreCall::LockName),
+            _ => self.take_over(found, true, cx),
         }
     }
 
     /// Waits for a finished or terminating claim to disappear, deleting it if necessary.
-    fn make_room(&mut self, found: &ClaimVersion, at: &Moment) -> Step {
-        let since = *self.taken_since.get_or_insert(at.now);
-        if at.now.at_most_since(since) > ROOM_MAX {
+    fn wait_for_deletion(&mut self, found: &ClaimVersion, cx: &EventContext) -> Step {
+        let since = *self.taken_since.get_or_insert(cx.now);
+        if cx.now.at_most_since(since) > NAME_FREE_TIMEOUT {
             let why = format!(
                 "timed out waiting for finished claim {} to be deleted",
-                self.terms.name
+                self.params.name
             );
             return Err(self.unavailable(&why));
         }
         if found.status.phase.is_final() && !found.deleting {
-            return self.at_once(Call::Delete(found.uid.clone()));
+            return self.send_next(StoreCall::Delete(found.uid.clone()));
         }
-        self.later(at)
+        self.back_off(cx)
     }
 
     /// Takes over `found` by replacing its session with ours.
-    fn take_over(&mut self, found: &ClaimVersion, former_ended: bool, at: &Moment) -> Step {
+    fn take_over(
+        &mut self,
+        found: &ClaimVersion,
+        predecessor_stopped: bool,
+        cx: &EventContext,
+    ) -> Step {
         let swap = Swap {
             at: found.at(),
             seq: found.spec.renew.seq,
             version: found.version,
-            session: self.terms.session.clone(),
+            session: self.params.session.clone(),
             new_seq: found.spec.renew.seq.saturating_add(1),
         };
         // An earlier takeover with the same sequence number may be the one that was applied, so
@@ -334,63 +344,65 @@ impl Claiming {
         let before = self.swap.as_ref().filter(|before| {
             before.swap.at.uid == swap.at.uid && before.swap.new_seq == swap.new_seq
         });
-        let sent = before.map_or(at.now, |before| before.sent);
-        self.swap = Some(Swapped {
+        let sent = before.map_or(cx.now, |before| before.sent);
+        self.swap = Some(PendingTakeover {
             swap: swap.clone(),
             sent,
-            former_ended,
+            predecessor_stopped,
         });
-        self.at_once(Call::TakeOver(swap))
+        self.send_next(StoreCall::TakeOver(swap))
     }
 
     /// Returns whether our takeover was applied even though its response was lost. No other process
     /// writes our session.
-    fn has_swapped(&self, found: &ClaimVersion) -> bool {
-        self.swap.as_ref().is_some_and(|Swapped { swap, .. }| {
-            swap.at.session != swap.session
-                && found.uid == swap.at.uid
-                && found.spec.session == swap.session
-                && found.spec.renew.seq == swap.new_seq
-        })
+    fn takeover_applied(&self, found: &ClaimVersion) -> bool {
+        self.swap
+            .as_ref()
+            .is_some_and(|PendingTakeover { swap, .. }| {
+                swap.at.session != swap.session
+                    && found.uid == swap.at.uid
+                    && found.spec.session == swap.session
+                    && found.spec.renew.seq == swap.new_seq
+            })
     }
 
     /// Returns the result of a successful takeover.
-    fn taken_over(&self, claim: Arc<ClaimVersion>, at: &Moment) -> Option<Claimed> {
+    fn taken_over(&self, claim: Arc<ClaimVersion>, cx: &EventContext) -> Option<Claimed> {
         let swapped = self.swap.as_ref()?;
-        let (sent, former_ended) = (swapped.sent, swapped.former_ended);
+        let (sent, predecessor_stopped) = (swapped.sent, swapped.predecessor_stopped);
         let origin = match claim.status.phase {
             ClaimPhase::Pending => Origin::AdoptedWaiting { sent },
             _ => Origin::AdoptedGranted {
                 sent,
-                acknowledged: at.now,
-                former_ended,
+                acknowledged: cx.now,
+                predecessor_stopped,
             },
         };
         Some(Claimed { claim, origin })
     }
 
     /// Returns the result of a successful create.
-    fn created(&self, claim: Arc<ClaimVersion>, at: &Moment) -> Claimed {
-        let first_sent = self.first_sent.unwrap_or(at.now);
+    fn created(&self, claim: Arc<ClaimVersion>, cx: &EventContext) -> Claimed {
+        let first_sent = self.first_sent.unwrap_or(cx.now);
         let origin = Origin::Created { first_sent };
         Claimed { claim, origin }
     }
 
-    fn at_once(&mut self, request: Call) -> Step {
+    fn send_next(&mut self, request: StoreCall) -> Step {
         self.next = Some(request);
         Ok(None)
     }
 
     /// Schedules a retry with backoff.
-    fn later(&mut self, at: &Moment) -> Step {
-        self.pause = (at.now, self.backoff.pause(at.roll));
+    fn back_off(&mut self, cx: &EventContext) -> Step {
+        self.delay = (cx.now, self.backoff.pause(cx.jitter));
         Ok(None)
     }
 
-    fn refusal(&self, error: StoreError) -> AcquireError {
-        let shown = &self.terms.plan.shown;
+    fn map_error(&self, error: StoreError) -> AcquireError {
+        let description = &self.params.plan.summary;
         match error {
-            StoreError::Forbidden(why) if self.terms.plan.spec.pod_ref.is_some() => {
+            StoreError::Forbidden(why) if self.params.plan.spec.pod_ref.is_some() => {
                 AcquireError::Forbidden(format!(
                     "{why} (run in that pod with its mounted token, or do not bind the claim to a pod: omit the pod in the SDK, \
                      or --pod for `sluice run`)"
@@ -398,13 +410,13 @@ impl Claiming {
             }
             StoreError::Forbidden(why) => AcquireError::Forbidden(why),
             StoreError::Invalid(why) | StoreError::Refused(why) => {
-                AcquireError::Invalid(format!("{shown}: {why}"))
+                AcquireError::Invalid(format!("{description}: {why}"))
             }
             StoreError::NotFound(why) => AcquireError::Missing {
-                request: shown.clone(),
+                request: description.clone(),
                 detail: format!(
                     "{why}; check that Sluice is installed and that namespace {} exists",
-                    self.terms.namespace
+                    self.params.namespace
                 ),
             },
             StoreError::Exists(why) | StoreError::Unknown(why) | StoreError::Busy { why, .. } => {
@@ -415,18 +427,18 @@ impl Claiming {
 
     fn missing_claim(&self, detail: &str) -> AcquireError {
         AcquireError::Missing {
-            request: self.terms.plan.shown.clone(),
+            request: self.params.plan.summary.clone(),
             detail: detail.to_owned(),
         }
     }
 
     fn unavailable(&self, why: &str) -> AcquireError {
-        AcquireError::Unavailable(format!("{}: {why}", self.terms.plan.shown))
+        AcquireError::Unavailable(format!("{}: {why}", self.params.plan.summary))
     }
 
     fn conflict(&self, detail: &str) -> AcquireError {
         AcquireError::IdConflict {
-            id: self.terms.name.clone(),
+            id: self.params.name.clone(),
             detail: detail.to_owned(),
         }
     }

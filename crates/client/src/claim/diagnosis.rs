@@ -30,18 +30,18 @@ pub(super) fn diagnose(
     let has_claim = !hold.uid().is_empty();
     let claim = match has_claim {
         true => Some(name.clone()),
-        false => engine.asks_with(&wanted),
+        false => engine.claim_for(&wanted),
     };
     let key = (wanted.clone(), waited.as_secs(), probe);
     let read = async move {
         let store = store.as_ref();
         let responds = async {
             match probe {
-                true => why::answers(store, &name, has_claim).await,
+                true => why::check_responds(store, &name, has_claim).await,
                 false => Ok(()),
             }
         };
-        let cause = why::look(store, &wanted, waited, claim.as_deref()).map(Ok);
+        let cause = why::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
         try_join(cause, responds).await.map(|(cause, ())| cause)
     };
     if has_claim {

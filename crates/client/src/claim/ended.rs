@@ -13,18 +13,18 @@ use std::time::Duration;
 use tracing::debug;
 
 use crate::engine::Engine;
-use crate::engine::record::{self, Ended};
+use crate::engine::record::{self, DeadSession};
 use crate::store::StoreError;
 
 /// Interval between scans for dead processes.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Spawns a task that scans immediately, and then periodically while any acquisition is waiting.
-pub(super) fn look(engine: &Arc<Engine>) {
+pub(super) fn spawn_reaper(engine: &Arc<Engine>) {
     let Some(address) = engine.store().address() else {
         return;
     };
-    if engine.looks_for_ended.swap(true, Ordering::AcqRel) {
+    if engine.dead_reaper_running.swap(true, Ordering::AcqRel) {
         return;
     }
     let weak = Arc::downgrade(engine);
@@ -33,31 +33,31 @@ pub(super) fn look(engine: &Arc<Engine>) {
             let Some(engine) = weak.upgrade() else {
                 return;
             };
-            for ended in record::ended(&address) {
-                release(&engine, ended).await;
+            for dead in record::dead_sessions(&address) {
+                release(&engine, dead).await;
             }
             // An acquisition that starts between the two checks finds the flag cleared and spawns a
             // new task.
-            engine.looks_for_ended.store(false, Ordering::Release);
-            if !engine.has_waiting() || engine.looks_for_ended.swap(true, Ordering::AcqRel) {
+            engine.dead_reaper_running.store(false, Ordering::Release);
+            if !engine.has_waiting() || engine.dead_reaper_running.swap(true, Ordering::AcqRel) {
                 return;
             }
             drop(engine);
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
 }
 
-async fn release(engine: &Engine, ended: Ended) {
+async fn release(engine: &Engine, dead: DeadSession) {
     let store = engine.store();
-    for (uid, name) in &ended.claims {
+    for (uid, name) in &dead.claims {
         let found = match store.get(name).await {
             Ok(Some(found)) => found,
             Ok(None) => continue,
             // Keep the file for the next scan.
             Err(_) => return,
         };
-        if found.uid != *uid || found.spec.session != ended.session || found.is_ending() {
+        if found.uid != *uid || found.spec.session != dead.session || found.is_ending() {
             continue;
         }
         match store.release(&found.at()).await {
@@ -68,5 +68,5 @@ async fn release(engine: &Engine, ended: Ended) {
             Err(_) => return,
         }
     }
-    ended.forget();
+    dead.delete();
 }

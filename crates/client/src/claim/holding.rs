@@ -3,7 +3,7 @@
 //!
 //! [`ClaimLease`] decides how each response affects the holder.
 
-use super::messages::{Answer, Call, Moment, Renewal};
+use super::messages::{EventContext, Renewal, StoreCall, StoreResponse};
 use crate::hold::ClaimLease;
 use crate::store::{ClaimVersion, StoreError};
 
@@ -13,61 +13,61 @@ pub(super) fn due(
     claim: &ClaimVersion,
     stale: bool,
     lease: &mut ClaimLease,
-    at: &Moment,
-) -> Option<Call> {
+    cx: &EventContext,
+) -> Option<StoreCall> {
     if stale {
-        return Some(Call::Read);
+        return Some(StoreCall::Read);
     }
-    if !lease.due_in(at.now).is_zero() {
+    if !lease.due_in(cx.now).is_zero() {
         return None;
     }
     let renewal = Renewal {
-        seq: lease.send(at.now),
-        after: lease.numbers().shown(),
-        within: lease.try_timeout(),
+        seq: lease.send(cx.now),
+        after: lease.sequence().observed(),
+        timeout: lease.attempt_timeout(),
         copies: lease.copies(),
     };
     // A pod-bound claim needs no renewal; a read is enough to detect a revocation.
-    let only_looks = claim.spec.pod_ref.is_some() && !lease.needs_less();
-    Some(match only_looks {
-        true => Call::Confirm(renewal),
-        false => Call::Renew(claim.at(), renewal),
+    let read_only = claim.spec.pod_ref.is_some() && !lease.has_pending_reduction();
+    Some(match read_only {
+        true => StoreCall::Confirm(renewal),
+        false => StoreCall::Renew(claim.at(), renewal),
     })
 }
 
 /// Handles a response. Returns whether the claim must be read next.
-pub(super) fn answered(
-    request: &Call,
-    answer: Result<Answer, StoreError>,
+pub(super) fn on_response(
+    request: &StoreCall,
+    response: Result<StoreResponse, StoreError>,
     claim: &ClaimVersion,
     session: &str,
     lease: &mut ClaimLease,
-    at: &Moment,
+    cx: &EventContext,
 ) -> bool {
-    match (request, answer) {
-        (_, Ok(Answer::Found { claim: found, .. } | Answer::Written(found)))
+    match (request, response) {
+        (_, Ok(StoreResponse::Found { claim: found, .. } | StoreResponse::Written(found)))
             if found.uid == claim.uid =>
         {
             match request {
-                Call::Confirm(renewal) => {
-                    lease.looked(renewal.seq, &found, session, at.now, at.roll);
+                StoreCall::Confirm(renewal) => {
+                    lease.on_read(renewal.seq, &found, session, cx.now, cx.jitter);
                 }
-                _ => lease.seen(&found, session, at.now, at.roll),
+                _ => lease.observe(&found, session, cx.now, cx.jitter),
             }
             false
         }
-        (_, Ok(_)) | (Call::Renew(..), Err(StoreError::NotFound(_))) => {
-            lease.vanished();
+        (_, Ok(_)) | (StoreCall::Renew(..), Err(StoreError::NotFound(_))) => {
+            lease.on_deleted();
             false
         }
         // The next renewal returns the claim anyway.
-        (Call::Read, Err(_)) => false,
+        (StoreCall::Read, Err(_)) => false,
         (_, Err(error)) => {
-            lease.missed(at.now, at.roll);
-            let is_open = matches!(error, StoreError::Unknown(_) | StoreError::Busy { .. });
+            lease.on_failure(cx.now, cx.jitter);
+            let in_doubt = matches!(error, StoreError::Unknown(_) | StoreError::Busy { .. });
             match request {
-                Call::Renew(_, renewal) if !is_open => {
-                    lease.refused(renewal.seq);
+                StoreCall::Renew(_, renewal) if !in_doubt => {
+                    lease.on_rejected(renewal.seq);
                     true
                 }
                 _ => false,

@@ -19,38 +19,42 @@ use crate::engine::{Engine, name_lock, place};
 use crate::store::{ClaimVersion, StoreError};
 
 /// Maximum number of attempts to list the pod's claims.
-const TRIES: usize = 20;
+const ATTEMPTS_MAX: usize = 20;
 /// Initial retry backoff.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Maximum retry backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The UID and session of a claim. The session changes when another process takes the claim over.
-type Had = (String, String);
+type ClaimIdentity = (String, String);
 
 /// Scans for unused claims now and again after one lease, and releases those found both times.
-pub(crate) fn release_later(engine: &Arc<Engine>, pod: Pod, lease: Duration) {
+pub(crate) fn spawn_reaper(engine: &Arc<Engine>, pod: Pod, lease: Duration) {
     // The engine may be dropped while this task is sleeping.
-    let engine_or_gone = Arc::downgrade(engine);
+    let weak = Arc::downgrade(engine);
     engine.spawn(async move {
-        let now = looked(&engine_or_gone, &pod, &HashSet::new()).await;
-        if let Some(unheld) = now.filter(|it| !it.is_empty()) {
+        let now = scan_with_retries(&weak, &pod, &HashSet::new()).await;
+        if let Some(unused) = now.filter(|it| !it.is_empty()) {
             tokio::time::sleep(lease).await;
-            looked(&engine_or_gone, &pod, &unheld).await;
+            scan_with_retries(&weak, &pod, &unused).await;
         }
     });
 }
 
 /// Calls [`scan`] with retries. Returns `None` if all attempts fail, permission is denied, or the
 /// engine is gone.
-async fn looked(engine: &Weak<Engine>, pod: &Pod, before: &HashSet<Had>) -> Option<HashSet<Had>> {
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-    for _ in 0..TRIES {
+async fn scan_with_retries(
+    engine: &Weak<Engine>,
+    pod: &Pod,
+    before: &HashSet<ClaimIdentity>,
+) -> Option<HashSet<ClaimIdentity>> {
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+    for _ in 0..ATTEMPTS_MAX {
         let engine = engine.upgrade()?;
-        let looked = look(&engine, pod, before).await;
+        let result = scan(&engine, pod, before).await;
         drop(engine);
-        let asked = match looked {
-            Ok(unheld) => return Some(unheld),
+        let retry_after = match result {
+            Ok(unused) => return Some(unused),
             Err(StoreError::Forbidden(why)) => {
                 warn!(target: "sluice::client", why, "failed to release claims left by a previous process in this container");
                 return None;
@@ -60,34 +64,34 @@ async fn looked(engine: &Weak<Engine>, pod: &Pod, before: &HashSet<Had>) -> Opti
                 error.pause()
             }
         };
-        tokio::time::sleep(backoff.pause(fastrand::f64()).max(asked)).await;
+        tokio::time::sleep(backoff.pause(fastrand::f64()).max(retry_after)).await;
     }
     None
 }
 
 /// Returns this container's claims that no process is using, and releases those that are also in
 /// `before`.
-async fn look(
+async fn scan(
     engine: &Engine,
     pod: &Pod,
-    before: &HashSet<Had>,
-) -> Result<HashSet<Had>, StoreError> {
-    let mut unheld = HashSet::new();
+    before: &HashSet<ClaimIdentity>,
+) -> Result<HashSet<ClaimIdentity>, StoreError> {
+    let mut unused = HashSet::new();
     for claim in engine.store().of_pod(&pod.reference().uid).await? {
         if !pod.has_named(&claim.name, &claim.spec)
             || claim.is_ending()
-            || !place::names_prove(&claim.spec.session, engine.session())
+            || !place::lock_proves_exit(&claim.spec.session, engine.session())
             || name_lock::is_taken(&claim.name)
         {
             continue;
         }
-        let had = (claim.uid.clone(), claim.spec.session.clone());
-        if before.contains(&had) {
+        let identity = (claim.uid.clone(), claim.spec.session.clone());
+        if before.contains(&identity) {
             release(engine, &claim).await?;
         }
-        unheld.insert(had);
+        unused.insert(identity);
     }
-    Ok(unheld)
+    Ok(unused)
 }
 
 async fn release(engine: &Engine, claim: &ClaimVersion) -> Result<(), StoreError> {

@@ -24,30 +24,32 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::claiming::{ClaimTerms, Claimed, Claiming};
+use super::claiming::{AcquireParams, Claimed, Claiming};
 use super::holding;
-use super::messages::{Act, Answer, Call, End, Event, Moment};
+use super::messages::{
+    Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome,
+};
 use super::releasing::Releasing;
-use crate::data::{AcquireError, Belief, Loss, Stamp, lease_or_default};
-use crate::hold::{ClaimLease, Intent, Numbers, Origin};
+use crate::data::{AcquireError, LeaseState, Loss, Stamp, lease_or_default};
+use crate::hold::{ClaimLease, Intent, Origin, RenewalSequence};
 use crate::store::{ClaimVersion, StoreError};
 use sluice_api::claim::{ClaimKind, ClaimPhase};
 use sluice_core::is_missing;
 
 /// Poll interval for a pending claim while the watch is healthy.
-const READ_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Poll interval for a pending claim while the watch is down.
-const READ_BLIND_EVERY: Duration = Duration::from_secs(2);
+const UNWATCHED_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a held claim checks its lease against the clock, since timers stop while the machine
 /// is suspended.
 const TICK: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-enum State {
+enum LifecycleState {
     Claiming(Box<Claiming>),
     Waiting {
         read: Stamp,
-        spread: f64,
+        jitter: f64,
     },
     Held {
         handed_over: bool,
@@ -61,125 +63,134 @@ enum State {
         /// notified.
         lost: bool,
     },
-    Ended,
+    Finished,
 }
 
 /// The state machine of one claim.
 #[derive(Debug)]
-pub(super) struct Life {
-    terms: Arc<ClaimTerms>,
-    state: State,
+pub(super) struct ClaimLifecycle {
+    params: Arc<AcquireParams>,
+    state: LifecycleState,
     /// The latest version of our claim; empty until the claim exists.
     claim: Arc<ClaimVersion>,
     origin: Origin,
     /// The request awaiting a response.
-    under_way: Option<Call>,
+    in_flight: Option<StoreCall>,
     /// Start and length of the delay requested by an overloaded server. Nothing is sent until it
     /// has passed.
-    pause: (Stamp, Duration),
+    retry_after: (Stamp, Duration),
     /// Whether the claim must be read because the watch may have missed a change.
     stale: bool,
     gave_up: bool,
     intent: Intent,
-    acts: Vec<Act>,
+    actions: Vec<Action>,
 }
 
-impl Life {
+impl ClaimLifecycle {
     /// Creates a state machine with no claim yet. `limits` may have to be created first.
-    pub(super) fn new(terms: ClaimTerms, limits: Vec<String>) -> Self {
-        let terms = Arc::new(terms);
-        let claiming = Claiming::new(Arc::clone(&terms), limits);
+    pub(super) fn new(params: AcquireParams, limits: Vec<String>) -> Self {
+        let params = Arc::new(params);
+        let claiming = Claiming::new(Arc::clone(&params), limits);
         Self {
-            terms,
-            state: State::Claiming(Box::new(claiming)),
+            params,
+            state: LifecycleState::Claiming(Box::new(claiming)),
             claim: Arc::default(),
             origin: Origin::Created {
                 first_sent: Stamp::default(),
             },
-            under_way: None,
-            pause: (Stamp::default(), Duration::ZERO),
+            in_flight: None,
+            retry_after: (Stamp::default(), Duration::ZERO),
             stale: false,
             gave_up: false,
             intent: Intent::Keep,
-            acts: Vec::new(),
+            actions: Vec::new(),
         }
     }
 
     /// Creates a state machine for an existing claim.
-    pub(super) fn of(terms: ClaimTerms, claimed: Claimed, at: &Moment) -> Self {
-        let mut life = Self::new(terms, Vec::new());
-        life.state = life.claimed(claimed, at);
-        life
+    pub(super) fn with_claim(params: AcquireParams, claimed: Claimed, cx: &EventContext) -> Self {
+        let mut lifecycle = Self::new(params, Vec::new());
+        lifecycle.state = lifecycle.claimed(claimed, cx);
+        lifecycle
     }
 
     /// Returns a new state machine for the same request, for use after this one has released its
     /// claim.
     pub(super) fn restart(&self) -> Self {
-        Self::new(ClaimTerms::clone(&self.terms), Vec::new())
+        Self::new(AcquireParams::clone(&self.params), Vec::new())
     }
 
     /// Returns whether the claim exists and is waiting for its grant.
     pub(super) fn is_pending(&self) -> bool {
-        matches!(self.state, State::Waiting { .. })
+        matches!(self.state, LifecycleState::Waiting { .. })
     }
 
     /// Returns whether the current state consumes watch updates. Until it does, the channel retains
     /// the latest one.
-    pub(super) fn listens(&self) -> bool {
-        matches!(self.state, State::Waiting { .. } | State::Held { .. })
+    pub(super) fn wants_updates(&self) -> bool {
+        matches!(
+            self.state,
+            LifecycleState::Waiting { .. } | LifecycleState::Held { .. }
+        )
     }
 
     /// Handles an event and returns the resulting actions. `lease` is set once the claim is
     /// granted.
-    pub(super) fn on(
+    pub(super) fn handle(
         &mut self,
-        event: Event,
+        event: LifecycleEvent,
         lease: &mut Option<ClaimLease>,
-        at: &Moment,
-    ) -> Vec<Act> {
+        cx: &EventContext,
+    ) -> Vec<Action> {
         match event {
-            Event::Time => {}
-            Event::GaveUp => self.gave_up = true,
-            Event::Ended(intent) => self.intent = intent,
-            Event::Missed => self.stale = true,
-            Event::Seen(claim) => self.seen(claim, lease.as_mut(), at),
-            Event::Answer(answer) => {
-                if let Err(error) = &answer {
-                    self.pause = (at.now, error.pause());
+            LifecycleEvent::Timer => {}
+            LifecycleEvent::GaveUp => self.gave_up = true,
+            LifecycleEvent::GuardDropped(intent) => self.intent = intent,
+            LifecycleEvent::MaybeStale => self.stale = true,
+            LifecycleEvent::Watched(claim) => self.on_watch_event(claim, lease.as_mut(), cx),
+            LifecycleEvent::Response(response) => {
+                if let Err(error) = &response {
+                    self.retry_after = (cx.now, error.pause());
                 }
-                if let Some(request) = self.under_way.take()
-                    && let Some(next) = self.answered(&request, answer, lease.as_mut(), at)
+                if let Some(request) = self.in_flight.take()
+                    && let Some(next) = self.on_response(&request, response, lease.as_mut(), cx)
                 {
                     self.state = next;
                 }
             }
         }
-        while let Some(next) = self.next(lease, at) {
+        while let Some(next) = self.next(lease, cx) {
             self.state = next;
         }
-        std::mem::take(&mut self.acts)
+        std::mem::take(&mut self.actions)
     }
 
     /// Returns the time until the next timer event is needed, if any.
-    pub(super) fn wakes_in(&self, lease: Option<&ClaimLease>, at: &Moment) -> Option<Duration> {
-        let is_idle = self.under_way.is_none();
-        let pause = self.pause_left(at);
+    pub(super) fn next_wakeup(
+        &self,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<Duration> {
+        let is_idle = self.in_flight.is_none();
+        let retry_after = self.retry_after_left(cx);
         let left = match (&self.state, lease) {
-            (State::Claiming(claiming), _) if is_idle => claiming.due_in(at.now).max(pause),
-            (State::Waiting { read, spread }, _) if is_idle => {
-                let due = read_every(*spread, at).saturating_sub(at.now.at_most_since(*read));
-                due.max(pause)
+            (LifecycleState::Claiming(claiming), _) if is_idle => {
+                claiming.due_in(cx.now).max(retry_after)
             }
-            (State::Held { .. }, Some(lease)) => {
+            (LifecycleState::Waiting { read, jitter }, _) if is_idle => {
+                let due = poll_interval(*jitter, cx).saturating_sub(cx.now.at_most_since(*read));
+                due.max(retry_after)
+            }
+            (LifecycleState::Held { .. }, Some(lease)) => {
                 let due = if is_idle {
-                    lease.due_in(at.now).max(pause)
+                    lease.due_in(cx.now).max(retry_after)
                 } else {
                     TICK
                 };
-                TICK.min(lease.changes_in(at.now)).min(due)
+                TICK.min(lease.changes_in(cx.now)).min(due)
             }
-            (State::Releasing { releasing, .. }, _) if is_idle => {
-                releasing.due_in(at.now).max(pause)
+            (LifecycleState::Releasing { releasing, .. }, _) if is_idle => {
+                releasing.due_in(cx.now).max(retry_after)
             }
             _ => return None,
         };
@@ -188,52 +199,61 @@ impl Life {
     }
 
     /// Returns the remainder of the delay requested by an overloaded server.
-    fn pause_left(&self, at: &Moment) -> Duration {
-        let (since, pause) = self.pause;
-        pause.saturating_sub(at.now.at_most_since(since))
+    fn retry_after_left(&self, cx: &EventContext) -> Duration {
+        let (since, retry_after) = self.retry_after;
+        retry_after.saturating_sub(cx.now.at_most_since(since))
     }
 
     /// Returns whether a request may be sent now.
-    fn may_send(&self, at: &Moment) -> bool {
-        self.under_way.is_none() && self.pause_left(at).is_zero()
+    fn may_send(&self, cx: &EventContext) -> bool {
+        self.in_flight.is_none() && self.retry_after_left(cx).is_zero()
     }
 
     /// Sends any request that is due, and returns the next state if a transition is possible
     /// without another event.
-    fn next(&mut self, lease: &mut Option<ClaimLease>, at: &Moment) -> Option<State> {
+    fn next(
+        &mut self,
+        lease: &mut Option<ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
         let is_wanted = self.is_wanted();
-        let is_idle = self.may_send(at);
-        let may_end = matches!(self.under_way, None | Some(Call::User | Call::Read));
+        let is_idle = self.may_send(cx);
+        let may_end = matches!(
+            self.in_flight,
+            None | Some(StoreCall::User | StoreCall::Read)
+        );
         match &mut self.state {
-            State::Claiming(claiming) if may_end && !is_wanted => {
-                let end = nothing(claiming, None);
-                Some(self.end(end))
+            LifecycleState::Claiming(claiming) if may_end && !is_wanted => {
+                let outcome = no_claim(claiming, None);
+                Some(self.finish(outcome))
             }
-            State::Claiming(claiming) if is_idle && claiming.due_in(at.now).is_zero() => {
-                let request = claiming.send(at.now);
+            LifecycleState::Claiming(claiming) if is_idle && claiming.due_in(cx.now).is_zero() => {
+                let request = claiming.send(cx.now);
                 self.send(request)
             }
-            State::Waiting { read, spread } => {
-                let due = at.now.at_most_since(*read) >= read_every(*spread, at);
-                self.wait(due, lease, at)
+            LifecycleState::Waiting { read, jitter } => {
+                let due = cx.now.at_most_since(*read) >= poll_interval(*jitter, cx);
+                self.wait(due, lease, cx)
             }
-            State::Held {
+            LifecycleState::Held {
                 handed_over,
                 allowed,
             } => {
                 let lease = lease.as_mut()?;
                 if *handed_over && lease.allowed() < *allowed {
                     *allowed = lease.allowed();
-                    self.acts.push(Act::Recalled);
+                    self.actions.push(Action::Recalled);
                 }
                 let handed_over = *handed_over;
-                self.hold(handed_over, lease, at)
+                self.hold(handed_over, lease, cx)
             }
-            State::Lost(loss) if self.intent != Intent::Keep => {
+            LifecycleState::Lost(loss) if self.intent != Intent::Keep => {
                 let loss = loss.clone();
-                Some(self.give_back(&loss, lease.as_ref(), at))
+                Some(self.release_lost(&loss, lease.as_ref(), cx))
             }
-            State::Releasing { releasing, .. } if is_idle && releasing.due_in(at.now).is_zero() => {
+            LifecycleState::Releasing { releasing, .. }
+                if is_idle && releasing.due_in(cx.now).is_zero() =>
+            {
                 let request = releasing.request();
                 self.send(request)
             }
@@ -242,23 +262,24 @@ impl Life {
     }
 
     /// Handles a response. Returns the next state if there is a transition.
-    fn answered(
+    fn on_response(
         &mut self,
-        request: &Call,
-        answer: Result<Answer, StoreError>,
+        request: &StoreCall,
+        response: Result<StoreResponse, StoreError>,
         lease: Option<&mut ClaimLease>,
-        at: &Moment,
-    ) -> Option<State> {
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
         match &mut self.state {
-            State::Claiming(claiming) => match claiming.answered(request, answer, at) {
-                Ok(claimed) => claimed.map(|claimed| self.claimed(claimed, at)),
+            LifecycleState::Claiming(claiming) => match claiming.on_response(request, response, cx)
+            {
+                Ok(claimed) => claimed.map(|claimed| self.claimed(claimed, cx)),
                 Err(error) => {
-                    let end = nothing(claiming, Some(error));
-                    Some(self.end(end))
+                    let outcome = no_claim(claiming, Some(error));
+                    Some(self.finish(outcome))
                 }
             },
-            State::Waiting { .. } => match answer {
-                Ok(Answer::Found { claim, .. }) if claim.uid == self.claim.uid => {
+            LifecycleState::Waiting { .. } => match response {
+                Ok(StoreResponse::Found { claim, .. }) if claim.uid == self.claim.uid => {
                     self.claim = claim;
                     None
                 }
@@ -266,83 +287,96 @@ impl Life {
                 // The next poll retries the read.
                 Err(_) => None,
             },
-            State::Held { .. } => {
-                let (claim, session) = (&self.claim, &self.terms.session);
-                self.stale |= holding::answered(request, answer, claim, session, lease?, at);
+            LifecycleState::Held { .. } => {
+                let (claim, session) = (&self.claim, &self.params.session);
+                self.stale |= holding::on_response(request, response, claim, session, lease?, cx);
                 None
             }
-            State::Releasing { releasing, lost } => {
-                let released = releasing.answered(answer, at)?;
-                let end = if *lost {
-                    End::Over
+            LifecycleState::Releasing { releasing, lost } => {
+                let released = releasing.on_response(response, cx)?;
+                let outcome = if *lost {
+                    TaskOutcome::Finished
                 } else {
-                    End::Released(released)
+                    TaskOutcome::Released(released)
                 };
-                Some(self.end(end))
+                Some(self.finish(outcome))
             }
-            State::Lost(_) | State::Ended => None,
+            LifecycleState::Lost(_) | LifecycleState::Finished => None,
         }
     }
 
     /// Handles a watch event for a claim with our name.
-    fn seen(&mut self, claim: Arc<ClaimVersion>, lease: Option<&mut ClaimLease>, at: &Moment) {
+    fn on_watch_event(
+        &mut self,
+        claim: Arc<ClaimVersion>,
+        lease: Option<&mut ClaimLease>,
+        cx: &EventContext,
+    ) {
         let is_ours = claim.uid == self.claim.uid;
         match (&self.state, lease) {
-            (State::Waiting { .. }, _) if is_ours && claim.version >= self.claim.version => {
+            (LifecycleState::Waiting { .. }, _)
+                if is_ours && claim.version >= self.claim.version =>
+            {
                 self.claim = claim;
             }
-            (State::Held { .. }, Some(lease)) if is_ours => {
-                lease.seen(&claim, &self.terms.session, at.now, at.roll);
+            (LifecycleState::Held { .. }, Some(lease)) if is_ours => {
+                lease.observe(&claim, &self.params.session, cx.now, cx.jitter);
             }
-            (State::Held { .. }, _) => self.stale = true,
+            (LifecycleState::Held { .. }, _) => self.stale = true,
             _ => {}
         }
     }
 
-    fn claimed(&mut self, claimed: Claimed, at: &Moment) -> State {
-        self.acts.push(Act::Claimed(Arc::clone(&claimed.claim)));
+    fn claimed(&mut self, claimed: Claimed, cx: &EventContext) -> LifecycleState {
+        self.actions
+            .push(Action::Claimed(Arc::clone(&claimed.claim)));
         self.claim = claimed.claim;
         self.origin = claimed.origin;
-        State::Waiting {
-            read: at.now,
-            spread: at.roll,
+        LifecycleState::Waiting {
+            read: cx.now,
+            jitter: cx.jitter,
         }
     }
 
     /// Advances the `Waiting` state using the latest version of the claim. `due` means that it is
     /// time to poll.
-    fn wait(&mut self, due: bool, lease: &mut Option<ClaimLease>, at: &Moment) -> Option<State> {
+    fn wait(
+        &mut self,
+        due: bool,
+        lease: &mut Option<ClaimLease>,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
         let claim = Arc::clone(&self.claim);
         let status = &claim.status;
-        if claim.spec.session != self.terms.session {
-            self.acts.push(Act::Fail(AcquireError::IdConflict {
-                id: self.terms.name.clone(),
+        if claim.spec.session != self.params.session {
+            self.actions.push(Action::Fail(AcquireError::IdConflict {
+                id: self.params.name.clone(),
                 detail: "another process took it over".to_owned(),
             }));
-            return Some(self.end(End::Over));
+            return Some(self.finish(TaskOutcome::Finished));
         }
         match status.phase {
             ClaimPhase::Pending if claim.is_ending() => {
                 Some(self.fail("the claim was released by another process"))
             }
             ClaimPhase::Pending | ClaimPhase::Granted if !self.is_wanted() => {
-                Some(self.let_go(self.origin.former_may_believe(), None, at))
+                Some(self.abandon(self.origin.predecessor_may_hold(), None, cx))
             }
-            ClaimPhase::Pending if self.may_send(at) && (due || self.stale) => {
+            ClaimPhase::Pending if self.may_send(cx) && (due || self.stale) => {
                 self.stale = false;
-                self.send(Call::Read);
-                self.state = State::Waiting {
-                    read: at.now,
-                    spread: at.roll,
+                self.send(StoreCall::Read);
+                self.state = LifecycleState::Waiting {
+                    read: cx.now,
+                    jitter: cx.jitter,
                 };
                 None
             }
             ClaimPhase::Pending => None,
-            ClaimPhase::Granted if takes(&claim) => {
+            ClaimPhase::Granted if is_take(&claim) => {
                 // Slots taken from a rate limit are not held but refill over time, so the claim is
                 // finished.
-                self.acts.push(Act::HandOver(claim));
-                Some(self.release(None, at))
+                self.actions.push(Action::HandOver(claim));
+                Some(self.release(None, cx))
             }
             ClaimPhase::Granted => {
                 let duration = lease_or_default(status.lease_duration_seconds);
@@ -351,52 +385,57 @@ impl Life {
                     self.origin,
                     duration,
                     seq,
-                    at.now,
-                    at.roll,
+                    cx.now,
+                    cx.jitter,
                 ));
-                self.under_way = None;
-                Some(State::Held {
+                self.in_flight = None;
+                Some(LifecycleState::Held {
                     handed_over: false,
                     allowed: u32::MAX,
                 })
             }
-            _ => Some(self.refused(&claim)),
+            _ => Some(self.on_final_phase(&claim)),
         }
     }
 
     /// Advances the `Held` state, which lasts until the claim is lost or its guard is dropped.
-    fn hold(&mut self, handed_over: bool, lease: &mut ClaimLease, at: &Moment) -> Option<State> {
+    fn hold(
+        &mut self,
+        handed_over: bool,
+        lease: &mut ClaimLease,
+        cx: &EventContext,
+    ) -> Option<LifecycleState> {
         let gave_up = self.gave_up && !handed_over;
         if gave_up || self.intent != Intent::Keep {
-            return Some(self.let_go(lease.former_may_believe(at.now), Some(lease), at));
+            return Some(self.abandon(lease.predecessor_may_hold(cx.now), Some(lease), cx));
         }
-        match lease.belief(at.now) {
-            Some(Belief::Lost) => {
+        match lease.state(cx.now) {
+            Some(LeaseState::Lost) => {
                 let loss = lease.loss().cloned().unwrap_or(Loss::Expired);
-                self.acts.push(Act::Lost(loss.clone()));
-                self.under_way = None;
-                return Some(State::Lost(loss));
+                self.actions.push(Action::Lost(loss.clone()));
+                self.in_flight = None;
+                return Some(LifecycleState::Lost(loss));
             }
-            Some(Belief::Held | Belief::Suspect) if !handed_over => {
-                self.acts.push(Act::HandOver(Arc::clone(&self.claim)));
-                return Some(State::Held {
+            Some(LeaseState::Held | LeaseState::Suspect) if !handed_over => {
+                self.actions.push(Action::HandOver(Arc::clone(&self.claim)));
+                return Some(LifecycleState::Held {
                     handed_over: true,
                     allowed: u32::MAX,
                 });
             }
             _ => {}
         }
-        if !self.may_send(at) {
+        if !self.may_send(cx) {
             return None;
         }
         let stale = std::mem::take(&mut self.stale);
-        let request = holding::due(&self.claim, stale, lease, at)?;
+        let request = holding::due(&self.claim, stale, lease, cx)?;
         self.send(request)
     }
 
-    fn send(&mut self, request: Call) -> Option<State> {
-        self.under_way = Some(request.clone());
-        self.acts.push(Act::Send(request));
+    fn send(&mut self, request: StoreCall) -> Option<LifecycleState> {
+        self.in_flight = Some(request.clone());
+        self.actions.push(Action::Send(request));
         None
     }
 
@@ -404,78 +443,85 @@ impl Life {
         !self.gave_up && self.intent == Intent::Keep
     }
 
-    fn lives_as_its_pod(&self) -> bool {
+    fn is_pod_bound(&self) -> bool {
         self.claim.spec.pod_ref.is_some()
     }
 
     /// Handles a pending claim that the controller moved to a final phase.
-    fn refused(&mut self, claim: &ClaimVersion) -> State {
+    fn on_final_phase(&mut self, claim: &ClaimVersion) -> LifecycleState {
         let status = &claim.status;
         if is_missing(&status.reason) {
-            self.acts.push(Act::LimitsMissing);
+            self.actions.push(Action::LimitsMissing);
         }
-        let request = self.terms.plan.shown.clone();
+        let request = self.params.plan.summary.clone();
         let (reason, detail) = (status.reason.clone(), status.message.clone());
-        self.acts.push(match status.phase {
-            ClaimPhase::TimedOut => Act::TimedOut,
+        self.actions.push(match status.phase {
+            ClaimPhase::TimedOut => Action::TimedOut,
             ClaimPhase::Denied if is_missing(&reason) => {
-                Act::Fail(AcquireError::Missing { request, detail })
+                Action::Fail(AcquireError::Missing { request, detail })
             }
-            ClaimPhase::Denied => Act::Fail(AcquireError::Denied {
+            ClaimPhase::Denied => Action::Fail(AcquireError::Denied {
                 request,
                 reason,
                 detail,
             }),
-            phase => Act::Fail(AcquireError::Unavailable(format!(
+            phase => Action::Fail(AcquireError::Unavailable(format!(
                 "{request}: the claim became {phase:?} ({reason}) before the slots were acquired: {detail}"
             ))),
         });
-        self.end(End::Over)
+        self.finish(TaskOutcome::Finished)
     }
 
     /// Gives up a claim that is no longer wanted. If `predecessor_may_hold`, it is left to expire
     /// instead of being released.
-    fn let_go(
+    fn abandon(
         &mut self,
-        former_may_believe: bool,
+        predecessor_may_hold: bool,
         lease: Option<&ClaimLease>,
-        at: &Moment,
-    ) -> State {
+        cx: &EventContext,
+    ) -> LifecycleState {
         match self.intent {
-            Intent::Yield => self.end(End::Yielded),
-            Intent::Detach => self.end(End::Left),
-            Intent::Keep | Intent::Release if former_may_believe => self.end(End::Left),
-            Intent::Keep | Intent::Release => self.release(lease, at),
+            Intent::Yield => self.finish(TaskOutcome::Yielded),
+            Intent::Detach => self.finish(TaskOutcome::Detached),
+            Intent::Keep | Intent::Release if predecessor_may_hold => {
+                self.finish(TaskOutcome::Detached)
+            }
+            Intent::Keep | Intent::Release => self.release(lease, cx),
         }
     }
 
     /// Handles the drop of a lost claim's guard. Releases the claim if it is still ours, which may
     /// free its slots before the lease expires.
-    fn give_back(&mut self, loss: &Loss, lease: Option<&ClaimLease>, at: &Moment) -> State {
-        let former_may_believe = lease.is_some_and(|lease| lease.former_may_believe(at.now));
-        let is_ours = matches!(loss, Loss::Expired | Loss::Revoked(_)) && !former_may_believe;
+    fn release_lost(
+        &mut self,
+        loss: &Loss,
+        lease: Option<&ClaimLease>,
+        cx: &EventContext,
+    ) -> LifecycleState {
+        let predecessor_may_hold = lease.is_some_and(|lease| lease.predecessor_may_hold(cx.now));
+        let is_ours = matches!(loss, Loss::Expired | Loss::Revoked(_)) && !predecessor_may_hold;
         if !is_ours || self.intent != Intent::Release {
-            return self.end(End::Over);
+            return self.finish(TaskOutcome::Finished);
         }
-        let (claim, numbers) = (self.claim.at(), self.numbers(lease));
-        let releasing = match *loss == Loss::Expired && self.lives_as_its_pod() {
-            true => Releasing::until_known(claim, numbers, true, Duration::ZERO, at.now),
-            false => Releasing::once(claim, numbers, at.now),
+        let (claim, sequence) = (self.claim.at(), self.sequence(lease));
+        let releasing = match *loss == Loss::Expired && self.is_pod_bound() {
+            true => Releasing::until_confirmed(claim, sequence, true, Duration::ZERO, cx.now),
+            false => Releasing::once(claim, sequence, cx.now),
         };
-        State::Releasing {
+        LifecycleState::Releasing {
             releasing: Box::new(releasing),
             lost: true,
         }
     }
 
-    fn release(&mut self, lease: Option<&ClaimLease>, at: &Moment) -> State {
+    fn release(&mut self, lease: Option<&ClaimLease>, cx: &EventContext) -> LifecycleState {
         // Do not wait for an in-flight read or renewal.
-        self.under_way = None;
-        let pod = self.lives_as_its_pod();
-        let numbers = self.numbers(lease);
+        self.in_flight = None;
+        let pod = self.is_pod_bound();
+        let sequence = self.sequence(lease);
         let lease = lease.map(ClaimLease::duration).unwrap_or_default();
-        let releasing = Releasing::until_known(self.claim.at(), numbers, pod, lease, at.now);
-        State::Releasing {
+        let releasing = Releasing::until_confirmed(self.claim.at(), sequence, pod, lease, cx.now);
+        LifecycleState::Releasing {
             releasing: Box::new(releasing),
             lost: false,
         }
@@ -483,45 +529,46 @@ impl Life {
 
     /// Returns the claim's renewal sequence. Without a lease, this process has never renewed the
     /// claim.
-    fn numbers(&self, lease: Option<&ClaimLease>) -> Numbers {
-        let first = || Numbers::new(self.claim.spec.renew.seq);
-        lease.map_or_else(first, |lease| lease.numbers().clone())
+    fn sequence(&self, lease: Option<&ClaimLease>) -> RenewalSequence {
+        let first = || RenewalSequence::new(self.claim.spec.renew.seq);
+        lease.map_or_else(first, |lease| lease.sequence().clone())
     }
 
     /// Finishes the task and fails the acquisition with this message.
-    fn fail(&mut self, why: &str) -> State {
-        let why = format!("{}: {why}", self.terms.plan.shown);
-        self.acts.push(Act::Fail(AcquireError::Unavailable(why)));
-        self.end(End::Over)
+    fn fail(&mut self, message: &str) -> LifecycleState {
+        let message = format!("{}: {message}", self.params.plan.summary);
+        self.actions
+            .push(Action::Fail(AcquireError::Unavailable(message)));
+        self.finish(TaskOutcome::Finished)
     }
 
-    fn end(&mut self, end: End) -> State {
-        self.under_way = None;
-        self.acts.push(Act::End(end));
-        State::Ended
+    fn finish(&mut self, outcome: TaskOutcome) -> LifecycleState {
+        self.in_flight = None;
+        self.actions.push(Action::Finish(outcome));
+        LifecycleState::Finished
     }
 }
 
 /// Returns the outcome of an acquisition that got no claim.
-fn nothing(claiming: &Claiming, error: Option<AcquireError>) -> End {
-    End::Nothing {
+fn no_claim(claiming: &Claiming, error: Option<AcquireError>) -> TaskOutcome {
+    TaskOutcome::NoClaim {
         error,
-        open: claiming.is_open(),
-        swapped: claiming.may_have_swapped().map(str::to_owned),
+        in_doubt: claiming.is_in_doubt(),
+        takeover_uid: claiming.takeover_in_doubt().map(str::to_owned),
     }
 }
 
 /// Returns the poll interval for a pending claim, with up to 20% jitter.
-fn read_every(spread: f64, at: &Moment) -> Duration {
-    let every = match at.watched {
-        true => READ_EVERY,
-        false => READ_BLIND_EVERY,
+fn poll_interval(jitter: f64, cx: &EventContext) -> Duration {
+    let interval = match cx.watch_healthy {
+        true => POLL_INTERVAL,
+        false => UNWATCHED_POLL_INTERVAL,
     };
-    every.mul_f64(0.8 + 0.4 * spread)
+    interval.mul_f64(0.8 + 0.4 * jitter)
 }
 
 /// Returns whether the claim is a one-off take from a rate limit, which holds nothing.
-pub(super) fn takes(claim: &ClaimVersion) -> bool {
+pub(super) fn is_take(claim: &ClaimVersion) -> bool {
     claim.spec.kind == ClaimKind::RateLimit && claim.status.comes_back.is_none()
 }
 

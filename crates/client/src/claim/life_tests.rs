@@ -19,7 +19,7 @@ const USER: &str = "alice";
 struct Server {
     claim: Option<ClaimVersion>,
     /// Requests that are applied only after their sender has timed out.
-    late: Vec<Call>,
+    late: Vec<StoreCall>,
     writes: u64,
     /// When the claim was taken over from a previous holder that still held it.
     swapped: Option<Stamp>,
@@ -28,15 +28,18 @@ struct Server {
 }
 
 impl Server {
-    fn write(&mut self, change: impl FnOnce(&mut ClaimVersion)) -> Result<Answer, StoreError> {
+    fn write(
+        &mut self,
+        change: impl FnOnce(&mut ClaimVersion),
+    ) -> Result<StoreResponse, StoreError> {
         self.writes += 1;
         let claim = self.claim.as_mut().unwrap();
         claim.version = self.writes;
         change(claim);
-        Ok(Answer::Written(Arc::new(claim.clone())))
+        Ok(StoreResponse::Written(Arc::new(claim.clone())))
     }
 
-    fn create(&mut self, session: &str) -> Result<Answer, StoreError> {
+    fn create(&mut self, session: &str) -> Result<StoreResponse, StoreError> {
         if self.claim.is_some() {
             return Err(StoreError::Exists("job".to_owned()));
         }
@@ -52,27 +55,27 @@ impl Server {
         self.write(|_| {})
     }
 
-    fn apply(&mut self, request: &Call, now: Stamp) -> Result<Answer, StoreError> {
+    fn apply(&mut self, request: &StoreCall, now: Stamp) -> Result<StoreResponse, StoreError> {
         let found = self.claim.clone();
         let refused = || Err(StoreError::Refused("changed".to_owned()));
         let claim = match (request, found) {
-            (Call::User, _) => return Ok(Answer::User(USER.to_owned())),
-            (Call::Create(_), _) => return self.create(SESSION),
-            (Call::Read | Call::Confirm(_), None) => return Ok(Answer::Missing),
+            (StoreCall::User, _) => return Ok(StoreResponse::User(USER.to_owned())),
+            (StoreCall::Create(_), _) => return self.create(SESSION),
+            (StoreCall::Read | StoreCall::Confirm(_), None) => return Ok(StoreResponse::Missing),
             (_, None) => return Err(StoreError::NotFound("job".to_owned())),
             (_, Some(claim)) => claim,
         };
         match request {
-            Call::Read | Call::Confirm(_) => Ok(Answer::Found {
+            StoreCall::Read | StoreCall::Confirm(_) => Ok(StoreResponse::Found {
                 claim: Arc::new(claim),
                 settled: false,
             }),
-            Call::TakeOver(Swap { version, at, .. })
+            StoreCall::TakeOver(Swap { version, at, .. })
                 if claim.version != *version || claim.uid != at.uid =>
             {
                 refused()
             }
-            Call::TakeOver(swap) => {
+            StoreCall::TakeOver(swap) => {
                 if claim.spec.session == OTHER && claim.status.phase == ClaimPhase::Granted {
                     self.swapped = Some(now);
                 }
@@ -81,19 +84,19 @@ impl Server {
                     claim.spec.renew.seq = swap.new_seq;
                 })
             }
-            Call::Release(at, after) | Call::Renew(at, Renewal { after, .. })
+            StoreCall::Release(at, after) | StoreCall::Renew(at, Renewal { after, .. })
                 if claim.at() != *at || claim.spec.renew.seq != *after =>
             {
                 refused()
             }
-            Call::Release(..) => {
+            StoreCall::Release(..) => {
                 self.released.get_or_insert(now);
                 self.write(|claim| claim.spec.release = true)
             }
-            Call::Renew(_, renewal) => self.write(|claim| claim.spec.renew.seq = renewal.seq),
-            Call::Delete(uid) if claim.uid == *uid => {
+            StoreCall::Renew(_, renewal) => self.write(|claim| claim.spec.renew.seq = renewal.seq),
+            StoreCall::Delete(uid) if claim.uid == *uid => {
                 self.claim = None;
-                Ok(Answer::Done)
+                Ok(StoreResponse::Done)
             }
             _ => refused(),
         }
@@ -124,39 +127,39 @@ fn plan() -> Plan {
             }],
             ..SlotClaimSpec::default()
         }),
-        shown: "gpu=1".to_owned(),
+        summary: "gpu=1".to_owned(),
         ..Plan::default()
     }
 }
 
-fn life() -> Life {
-    let terms = ClaimTerms {
+fn lifecycle() -> ClaimLifecycle {
+    let params = AcquireParams {
         plan: Arc::new(plan()),
         name: "job".to_owned(),
         session: SESSION.to_owned(),
         namespace: "default".to_owned(),
-        former: None,
-        unanswered: false,
+        previous: None,
+        create_in_doubt: false,
         detached: None,
     };
-    Life::new(terms, Vec::new())
+    ClaimLifecycle::new(params, Vec::new())
 }
 
-fn moment(time: Duration, roll: f64) -> Moment {
-    Moment {
+fn context(time: Duration, jitter: f64) -> EventContext {
+    EventContext {
         now: Stamp {
             monotonic: time,
             wall: time,
         },
-        roll,
-        watched: false,
+        jitter,
+        watch_healthy: false,
     }
 }
 
 /// The result of one run.
 struct Run {
     server: Server,
-    end: End,
+    end: TaskOutcome,
     handed_over: Option<Stamp>,
     /// UID of the claim that the state machine obtained.
     claimed: Option<String>,
@@ -164,19 +167,19 @@ struct Run {
 
 /// Runs the state machine to completion. About `faults` in ten requests fail.
 fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
-    let (mut life, mut lease) = (life(), None);
+    let (mut lifecycle, mut lease) = (lifecycle(), None);
     let mut time = Duration::from_secs(1_000);
-    let mut event = Event::Time;
-    let mut answer = None;
+    let mut event = LifecycleEvent::Timer;
+    let mut response = None;
     let (mut handed_over, mut claimed) = (None, None);
-    let mut left_alone_until = Duration::ZERO;
+    let mut retry_after = Duration::ZERO;
     for _ in 0..20_000 {
-        let at = moment(time, rng.f64());
-        for act in life.on(event, &mut lease, &at) {
-            match act {
-                Act::Send(request) => {
+        let at = context(time, rng.f64());
+        for action in lifecycle.handle(event, &mut lease, &at) {
+            match action {
+                Action::Send(request) => {
                     assert!(
-                        time >= left_alone_until,
+                        time >= retry_after,
                         "{request:?} was sent during the server's retry delay"
                     );
                     let lost = Err(StoreError::Unknown("lost".to_owned()));
@@ -185,7 +188,7 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
                     } else {
                         4
                     };
-                    answer = Some(match fate {
+                    response = Some(match fate {
                         0 => lost,
                         1 => server.apply(&request, at.now).and(lost),
                         2 => {
@@ -200,13 +203,13 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
                         _ => server.apply(&request, at.now),
                     });
                 }
-                Act::Claimed(claim) => claimed = Some(claim.uid.clone()),
-                Act::HandOver(claim) => {
+                Action::Claimed(claim) => claimed = Some(claim.uid.clone()),
+                Action::HandOver(claim) => {
                     assert_eq!(claim.status.phase, ClaimPhase::Granted);
                     assert_eq!(claim.spec.session, SESSION);
                     handed_over = Some(at.now);
                 }
-                Act::End(end) => {
+                Action::Finish(end) => {
                     return Run {
                         server,
                         end,
@@ -226,35 +229,37 @@ fn run(rng: &mut Rng, mut server: Server, faults: u32) -> Run {
         }
         let luck = rng.u32(..40);
         event = if luck == 0 && faults > 0 && handed_over.is_none() {
-            Event::GaveUp
+            LifecycleEvent::GaveUp
         } else if luck == 1 && (faults > 0 || handed_over.is_some()) {
-            Event::Ended(Intent::Release)
-        } else if let Some(answer) = answer.take() {
+            LifecycleEvent::GuardDropped(Intent::Release)
+        } else if let Some(response) = response.take() {
             time += Duration::from_millis(rng.u64(..2_000));
-            if let Err(error) = &answer {
-                left_alone_until = time + error.pause();
+            if let Err(error) = &response {
+                retry_after = time + error.pause();
             }
-            Event::Answer(answer)
+            LifecycleEvent::Response(response)
         } else {
-            let wakes_in = life.wakes_in(lease.as_ref(), &at);
+            let wakes_in = lifecycle.next_wakeup(lease.as_ref(), &at);
             time += wakes_in.unwrap_or(Duration::from_secs(1));
-            Event::Time
+            LifecycleEvent::Timer
         };
     }
-    panic!("the state machine did not finish: {life:?}");
+    panic!("the state machine did not finish: {lifecycle:?}");
 }
 
 /// Returns whether a claim was leaked. A create that is applied after the task finishes does not
 /// count, because the watch reports it.
-fn is_left_behind(run: &Run) -> bool {
+fn is_leaked(run: &Run) -> bool {
     let claim = run.server.claim.as_ref();
     let left = claim.filter(|it| it.spec.session == SESSION && !it.spec.release);
     match &run.end {
-        End::Nothing { open, .. } => left.is_some() && !open,
-        End::Released(Ok(())) => left.is_some_and(|it| Some(&it.uid) == run.claimed.as_ref()),
+        TaskOutcome::NoClaim { in_doubt: open, .. } => left.is_some() && !open,
+        TaskOutcome::Released(Ok(())) => {
+            left.is_some_and(|it| Some(&it.uid) == run.claimed.as_ref())
+        }
         // The claim expires.
-        End::Released(Err(_)) | End::Over => false,
-        End::Left | End::Yielded => true,
+        TaskOutcome::Released(Err(_)) | TaskOutcome::Finished => false,
+        TaskOutcome::Detached | TaskOutcome::Yielded => true,
     }
 }
 
@@ -266,7 +271,7 @@ fn no_claim_is_left_behind_when_requests_fail() {
         let faults = rng.u32(..8);
         let run = run(&mut rng, Server::default(), faults);
         held += u32::from(run.handed_over.is_some());
-        assert!(!is_left_behind(&run), "seed {seed}: {:?}", run.end);
+        assert!(!is_leaked(&run), "seed {seed}: {:?}", run.end);
     }
     assert!(held > 500, "only {held} were ever held");
 }
@@ -299,7 +304,7 @@ fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
     let mut server = Server::default();
     server.create(OTHER).unwrap();
     let denied = server.write(|claim| claim.status.phase = ClaimPhase::Denied);
-    let Ok(Answer::Written(denied)) = denied else {
+    let Ok(StoreResponse::Written(denied)) = denied else {
         panic!("{denied:?}");
     };
     let run = run(&mut Rng::with_seed(7), server, 0);
@@ -312,44 +317,47 @@ fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
 
 /// One of two clones of a process in a cloned machine. Both hold the same claim, and neither
 /// receives watch events.
-struct Copied {
-    life: Life,
+struct ClonedProcess {
+    lifecycle: ClaimLifecycle,
     lease: Option<ClaimLease>,
-    answer: Option<Result<Answer, StoreError>>,
+    response: Option<Result<StoreResponse, StoreError>>,
 }
 
-impl Copied {
-    fn new(claim: &ClaimVersion, at: &Moment) -> Self {
-        let Life { terms, .. } = life();
-        let terms = Arc::into_inner(terms).unwrap();
+impl ClonedProcess {
+    fn new(claim: &ClaimVersion, at: &EventContext) -> Self {
+        let ClaimLifecycle { params, .. } = lifecycle();
+        let params = Arc::into_inner(params).unwrap();
         let claimed = Claimed {
             claim: Arc::new(claim.clone()),
             origin: Origin::Created { first_sent: at.now },
         };
         Self {
-            life: Life::of(terms, claimed, at),
+            lifecycle: ClaimLifecycle::with_claim(params, claimed, at),
             lease: None,
-            answer: None,
+            response: None,
         }
     }
 
     /// Delivers the response to the last request, or else a timer event.
-    fn step(&mut self, server: &mut Server, at: &Moment) {
-        let event = self.answer.take().map_or(Event::Time, Event::Answer);
+    fn step(&mut self, server: &mut Server, at: &EventContext) {
+        let event = self
+            .response
+            .take()
+            .map_or(LifecycleEvent::Timer, LifecycleEvent::Response);
         self.handle(event, server, at);
     }
 
-    fn handle(&mut self, event: Event, server: &mut Server, at: &Moment) {
-        for act in self.life.on(event, &mut self.lease, at) {
-            if let Act::Send(request) = act {
-                self.answer = Some(server.apply(&request, at.now));
+    fn handle(&mut self, event: LifecycleEvent, server: &mut Server, at: &EventContext) {
+        for action in self.lifecycle.handle(event, &mut self.lease, at) {
+            if let Action::Send(request) = action {
+                self.response = Some(server.apply(&request, at.now));
             }
         }
     }
 
-    fn believes(&mut self, at: &Moment) -> bool {
-        let belief = self.lease.as_mut().and_then(|lease| lease.belief(at.now));
-        matches!(belief, Some(Belief::Held | Belief::Suspect))
+    fn holds_lease(&mut self, at: &EventContext) -> bool {
+        let state = self.lease.as_mut().and_then(|lease| lease.state(at.now));
+        matches!(state, Some(LeaseState::Held | LeaseState::Suspect))
     }
 }
 
@@ -362,26 +370,33 @@ fn of_two_copies_one_learns_within_a_lease_that_it_has_lost_and_cannot_release_t
         server.control();
         let claim = server.claim.clone().unwrap();
         let start = Duration::from_secs(1_000);
-        let first = moment(start, 0.5);
-        let mut copies = [Copied::new(&claim, &first), Copied::new(&claim, &first)];
+        let first = context(start, 0.5);
+        let mut copies = [
+            ClonedProcess::new(&claim, &first),
+            ClonedProcess::new(&claim, &first),
+        ];
         let mut time = start;
         while time < start + LEASE {
             time += Duration::from_millis(rng.u64(1..500));
             // Clones may share their RNG state, so often give both the same value.
-            let dice = [rng.f64(), rng.f64()];
+            let jitters = [rng.f64(), rng.f64()];
             let same = rng.bool();
             for (number, copy) in copies.iter_mut().enumerate() {
                 copy.step(
                     &mut server,
-                    &moment(time, dice[number * usize::from(!same)]),
+                    &context(time, jitters[number * usize::from(!same)]),
                 );
             }
         }
-        let end = moment(time, 0.5);
-        let believing = copies.each_mut().map(|copy| copy.believes(&end));
-        assert!(believing[0] != believing[1], "seed {seed}: {believing:?}");
-        let loser = &mut copies[usize::from(believing[0])];
-        loser.handle(Event::Ended(Intent::Release), &mut server, &end);
+        let end = context(time, 0.5);
+        let holding = copies.each_mut().map(|copy| copy.holds_lease(&end));
+        assert!(holding[0] != holding[1], "seed {seed}: {holding:?}");
+        let loser = &mut copies[usize::from(holding[0])];
+        loser.handle(
+            LifecycleEvent::GuardDropped(Intent::Release),
+            &mut server,
+            &end,
+        );
         loser.step(&mut server, &end);
         assert_eq!(server.released, None, "seed {seed}");
     }

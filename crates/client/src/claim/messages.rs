@@ -9,26 +9,26 @@ use crate::store::{ClaimAt, ClaimVersion, StoreError, Swap};
 
 /// An input to the state machine.
 #[derive(Clone, Debug)]
-pub(super) enum Event {
+pub(super) enum LifecycleEvent {
     /// Time has passed.
-    Time,
+    Timer,
     /// The result of the last request.
-    Answer(Result<Answer, StoreError>),
+    Response(Result<StoreResponse, StoreError>),
     /// The watch delivered this version of a claim with our name.
-    Seen(Arc<ClaimVersion>),
+    Watched(Arc<ClaimVersion>),
     /// The watch may have missed a change.
-    Missed,
+    MaybeStale,
     /// The caller stopped waiting.
     GaveUp,
     /// The guard is gone. The intent determines what happens to the claim.
-    Ended(Intent),
+    GuardDropped(Intent),
 }
 
 /// An action for the claim task to execute.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Act {
+pub(super) enum Action {
     /// Send this request, dropping any request in flight.
-    Send(Call),
+    Send(StoreCall),
     /// The client now owns this claim, which may still be pending.
     Claimed(Arc<ClaimVersion>),
     /// Notify the caller that the claim is granted.
@@ -44,25 +44,25 @@ pub(super) enum Act {
     /// The claim is lost.
     Lost(Loss),
     /// Finish the task. Always the last action.
-    End(End),
+    Finish(TaskOutcome),
 }
 
 /// The outcome of a claim task.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum End {
+pub(super) enum TaskOutcome {
     /// The acquisition got no claim.
-    Nothing {
+    NoClaim {
         error: Option<AcquireError>,
         /// Whether a create with an unknown outcome may still be applied.
-        open: bool,
+        in_doubt: bool,
         /// UID of a claim that we may have taken over. The previous holder may still consider its
         /// lease valid.
-        swapped: Option<String>,
+        takeover_uid: Option<String>,
     },
     /// The claim is finished and needs no release.
-    Over,
+    Finished,
     /// The claim is left to expire, or to be resumed by another process.
-    Left,
+    Detached,
     /// A later acquisition by this client took over the claim.
     Yielded,
     /// A release was sent. The error explains why it was not confirmed.
@@ -72,7 +72,7 @@ pub(super) enum End {
 /// A request made by the state machine. At most one is in flight, and all but `LockName` go to the
 /// server.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Call {
+pub(super) enum StoreCall {
     /// Queries the authenticated user name.
     User,
     /// Creates the limit with this key from the request's template.
@@ -92,7 +92,7 @@ pub(super) enum Call {
     /// Reads a pod-bound claim in place of a renewal.
     Confirm(Renewal),
     /// Locks the claim name against other processes in this pod.
-    TakeName,
+    LockName,
 }
 
 /// One renewal attempt.
@@ -102,14 +102,14 @@ pub(super) struct Renewal {
     /// The last sequence number observed on the claim.
     pub(super) after: i64,
     /// Timeout for this attempt.
-    pub(super) within: Duration,
+    pub(super) timeout: Duration,
     /// The number of copies still needed, if fewer than were granted.
     pub(super) copies: Option<i32>,
 }
 
 /// The response to a [`StoreCall`].
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Answer {
+pub(super) enum StoreResponse {
     /// The request succeeded and returned nothing.
     Done,
     /// The authenticated user name.
@@ -128,10 +128,10 @@ pub(super) enum Answer {
 
 /// The time of an event, and the other environmental inputs of the state machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(super) struct EventContext {
     pub(super) now: Stamp,
     /// A random number from 0 to 1, used for jitter.
-    pub(super) roll: f64,
+    pub(super) jitter: f64,
     /// Whether the claim watch is healthy.
-    pub(super) watched: bool,
+    pub(super) watch_healthy: bool,
 }

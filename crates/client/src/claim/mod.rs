@@ -41,38 +41,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::data::{AcquireError, ClaimRef, Plan, Pod, SeededBug, Stamp};
-use crate::engine::{Counted, Engine, NUMBERS_MAX, NameLock, Permit};
+use crate::engine::{Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
 use crate::hold::{Hold, Origin};
 use crate::store::DirectId;
 
-pub(crate) use at_once::begin_at_once;
-pub(crate) use begin::{AcquireRequest, PendingAcquire, Recalled, Reply, begin, launch};
+pub(crate) use at_once::begin_in_process;
+pub(crate) use begin::{AcquireRequest, PendingAcquire, RecallCallback, Reply, begin, launch};
 pub(crate) use caller::Caller;
-use claiming::{ClaimTerms, Claimed};
-use life::Life;
+use claiming::{AcquireParams, Claimed};
+use life::ClaimLifecycle;
 pub use slots::Slots;
-use task::{Task, moment};
+use task::{Task, event_context};
 
 /// Poll interval while waiting for the command of a previous `sluice run` to exit.
-const GUARDED_PAUSE: Duration = Duration::from_millis(100);
+const GUARDIAN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of claims of one client.
 const CLAIMS_MAX: usize = 10_000;
 /// Timeout for resuming a detached claim.
-const RESUME_PATIENCE: Duration = Duration::from_secs(30);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs an acquisition to completion.
-async fn acquire(counted: Counted, hold: Arc<Hold>, request: AcquireRequest, reply: Reply) {
-    let engine = Arc::clone(counted.engine());
+async fn acquire(
+    task_guard: TaskCountGuard,
+    hold: Arc<Hold>,
+    request: AcquireRequest,
+    reply: Reply,
+) {
+    let engine = Arc::clone(task_guard.engine());
     let mut caller = Caller::new(&engine, &hold, request, reply);
     let plan = Arc::clone(caller.plan());
     let permit = enqueue(&engine, &plan);
     if let Some(permit) = &permit
         && !caller.wait_for(permit.admitted()).await
     {
-        return hold.end(Ok(()));
+        return hold.finish(Ok(()));
     }
     // Boxed, so that an acquisition that is only queued needs little memory.
-    Box::pin(run_admitted(counted, hold, caller, permit)).await;
+    Box::pin(run_admitted(task_guard, hold, caller, permit)).await;
 }
 
 /// Enqueues a request for a permit. Returns `None` for requests that are exempt from admission control.
@@ -94,7 +99,9 @@ fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<Name
     let Some(pod) = plan.pod.as_ref().filter(|_| plan.id.is_none()) else {
         return Ok(None);
     };
-    let name_lock = engine.claim_names.numbered(&pod.claim_name(&plan.spec));
+    let name_lock = engine
+        .claim_names
+        .take_numbered(&pod.claim_name(&plan.spec));
     let name_lock = name_lock.ok_or_else(|| {
         format!("this container already has {NUMBERS_MAX} claims for the same request")
     })?;
@@ -104,100 +111,104 @@ fn reserve_name(engine: &Engine, hold: &Hold, plan: &Plan) -> Result<Option<Name
 
 /// Creates the claim for an admitted acquisition and runs its task to completion.
 async fn run_admitted(
-    counted: Counted,
+    task_guard: TaskCountGuard,
     hold: Arc<Hold>,
     mut caller: Caller,
     permit: Option<Permit>,
 ) {
-    let engine = Arc::clone(counted.engine());
+    let engine = Arc::clone(task_guard.engine());
     let plan = Arc::clone(caller.plan());
     let name_lock = match reserve_name(&engine, &hold, &plan) {
         Ok(name_lock) => name_lock,
         Err(cause) => {
-            let message = format!("{}: {cause}; start fewer tasks at a time", plan.shown);
+            let message = format!("{}: {cause}; start fewer tasks at a time", plan.summary);
             caller.fail(AcquireError::Unavailable(message));
-            return hold.end(Ok(()));
+            return hold.finish(Ok(()));
         }
     };
     let ready = async {
-        let registered = counted.register(hold.name(), &hold, Some(&plan)).await;
+        let registered = task_guard.register(hold.name(), &hold, Some(&plan)).await;
         while name_lock.as_ref().is_some_and(NameLock::is_guarded) {
-            tokio::time::sleep(GUARDED_PAUSE).await;
+            tokio::time::sleep(GUARDIAN_POLL_INTERVAL).await;
         }
         registered
     };
-    let Some((registration, former)) = registered(&mut caller, &hold, ready).await else {
+    let Some((registration, previous)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
-    let mut terms = terms(&engine, &hold, &plan);
-    terms.former = former;
+    let mut acquire_params = acquire_params(&engine, &hold, &plan);
+    acquire_params.previous = previous;
     let limits = plan.template.iter().flat_map(|(keys, _)| keys);
     let limits = limits.filter(|key| !engine.knows_limit(key)).cloned();
-    let life = Life::new(terms, limits.collect());
-    let task = Task::new(life, caller, hold, registration, counted, name_lock);
+    let lifecycle = ClaimLifecycle::new(acquire_params, limits.collect());
+    let task = Task::new(lifecycle, caller, hold, registration, task_guard, name_lock);
     task.with_permit(permit).run().await;
 }
 
 /// Continues an acquisition that an in-process store did not grant immediately.
-async fn go_on(
-    counted: Counted,
+async fn wait_in_process(
+    task_guard: TaskCountGuard,
     hold: Arc<Hold>,
     request: AcquireRequest,
     reply: Reply,
     id: DirectId,
     first_sent: Stamp,
 ) {
-    let engine = Arc::clone(counted.engine());
+    let engine = Arc::clone(task_guard.engine());
     let mut caller = Caller::new(&engine, &hold, request, reply);
     let plan = Arc::clone(caller.plan());
     // The name is unique, and the watch reports the claim only once it is detached from its inline
     // guard below.
-    let (registration, _) = match counted.register(hold.name(), &hold, Some(&plan)).await {
+    let (registration, _) = match task_guard.register(hold.name(), &hold, Some(&plan)).await {
         Ok(registered) => registered,
         Err(detail) => return conflict(&mut caller, &hold, detail),
     };
     let store = engine.store().direct();
     let Some(claim) = store.and_then(|store| store.let_go(&id)) else {
-        let gone = format!("{}: the claim was deleted while waiting", plan.shown);
+        let gone = format!("{}: the claim was deleted while waiting", plan.summary);
         caller.fail(AcquireError::Unavailable(gone));
-        return hold.end(Ok(()));
+        return hold.finish(Ok(()));
     };
     let claimed = Claimed {
         claim: Arc::new(claim),
         origin: Origin::Created { first_sent },
     };
-    let life = Life::of(terms(&engine, &hold, &plan), claimed, &moment(&engine));
-    let task = Task::new(life, caller, hold, registration, counted, None);
+    let lifecycle = ClaimLifecycle::with_claim(
+        acquire_params(&engine, &hold, &plan),
+        claimed,
+        &event_context(&engine),
+    );
+    let task = Task::new(lifecycle, caller, hold, registration, task_guard, None);
     task.run().await;
 }
 
 /// Resumes a detached claim. `pod` is the pod that this process runs in.
 pub(crate) async fn resume(
-    counted: Counted,
+    task_guard: TaskCountGuard,
     hold: Arc<Hold>,
     claim: ClaimRef,
     pod: Option<Pod>,
     reply: Reply,
 ) {
-    let engine = Arc::clone(counted.engine());
+    let engine = Arc::clone(task_guard.engine());
     let request = AcquireRequest {
-        patience: Some(RESUME_PATIENCE),
-        ..AcquireRequest::of(Plan {
+        timeout: Some(RESUME_TIMEOUT),
+        ..AcquireRequest::new(Plan {
             id: Some(claim.name.clone()),
-            shown: format!("claim {}", claim.name),
+            summary: format!("claim {}", claim.name),
             ..Plan::default()
         })
     };
     let mut caller = Caller::new(&engine, &hold, request, reply);
     // Pass no plan: a resumed claim has no request to compare with an earlier one.
-    let ready = counted.register(hold.name(), &hold, None);
+    let ready = task_guard.register(hold.name(), &hold, None);
     let Some((registration, _)) = registered(&mut caller, &hold, ready).await else {
         return;
     };
-    let mut terms = terms(&engine, &hold, caller.plan());
-    terms.detached = Some((claim, pod.as_ref().map(Pod::reference)));
-    let life = Life::new(terms, Vec::new());
-    let task = Task::new(life, caller, hold, registration, counted, None);
+    let mut acquire_params = acquire_params(&engine, &hold, caller.plan());
+    acquire_params.detached = Some((claim, pod.as_ref().map(Pod::reference)));
+    let lifecycle = ClaimLifecycle::new(acquire_params, Vec::new());
+    let task = Task::new(lifecycle, caller, hold, registration, task_guard, None);
     task.run().await;
 }
 
@@ -212,7 +223,7 @@ async fn registered<T>(
         biased;
         registered = ready => registered,
         _ = caller.gives_up() => {
-            hold.end(Ok(()));
+            hold.finish(Ok(()));
             return None;
         }
     };
@@ -228,17 +239,17 @@ async fn registered<T>(
 fn conflict(caller: &mut Caller, hold: &Hold, detail: String) {
     let id = hold.name().to_owned();
     caller.fail(AcquireError::IdConflict { id, detail });
-    hold.end(Ok(()));
+    hold.finish(Ok(()));
 }
 
-fn terms(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> ClaimTerms {
-    ClaimTerms {
+fn acquire_params(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> AcquireParams {
+    AcquireParams {
         plan: Arc::clone(plan),
         name: hold.name().to_owned(),
         session: engine.session().to_owned(),
         namespace: engine.store().namespace().to_owned(),
-        former: None,
-        unanswered: engine.had_no_answer(hold.name()),
+        previous: None,
+        create_in_doubt: engine.is_in_doubt(hold.name()),
         detached: None,
     }
 }

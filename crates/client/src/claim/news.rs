@@ -8,12 +8,12 @@ use futures::StreamExt as _;
 use tracing::debug;
 
 use super::orphans;
-use crate::engine::{ClaimNews, Engine};
+use crate::engine::{ClaimUpdate, Engine};
 use crate::store::{ClaimVersion, Watched};
 
 /// Starts the claim watch unless it is already running. It stops when the engine is dropped.
-pub(super) fn listen(engine: &Arc<Engine>) {
-    if engine.watches.swap(true, Ordering::Relaxed) {
+pub(super) fn start_watch(engine: &Arc<Engine>) {
+    if engine.watch_started.swap(true, Ordering::Relaxed) {
         return;
     }
     let (weak, store) = (Arc::downgrade(engine), Arc::clone(engine.store()));
@@ -22,39 +22,39 @@ pub(super) fn listen(engine: &Arc<Engine>) {
         // The thread may outlive the engine, so stop explicitly.
         let is_gone = async { while closed.changed().await.is_ok() {} };
         let mut stream = store.watch(&session);
-        let hears = async {
+        let dispatching = async {
             while let Some(watched) = stream.next().await {
                 let Some(engine) = weak.upgrade() else {
                     return;
                 };
-                let works = !matches!(watched, Watched::Broken(_));
-                engine.watch_works.store(works, Ordering::Relaxed);
-                hear(&engine, watched);
+                let is_healthy = !matches!(watched, Watched::Broken(_));
+                engine.watch_healthy.store(is_healthy, Ordering::Relaxed);
+                dispatch(&engine, watched);
             }
         };
         tokio::select! {
-            () = hears => {}
+            () = dispatching => {}
             () = is_gone => {}
         }
     });
 }
 
-fn hear(engine: &Arc<Engine>, watched: Watched) {
+fn dispatch(engine: &Arc<Engine>, watched: Watched) {
     match watched {
-        Watched::Version(version) => version_seen(engine, *version),
+        Watched::Version(version) => on_version(engine, *version),
         Watched::Gone { name, .. } => {
-            if let Some(news) = engine.follower(&name) {
-                news.send_replace(Some(ClaimNews::Look));
+            if let Some(update) = engine.update_sender(&name) {
+                update.send_replace(Some(ClaimUpdate::NeedsRead));
             }
         }
         Watched::Caught => {
-            for news in engine.followers() {
+            for update in engine.update_senders() {
                 // Only tasks that have received nothing need a read; the others have a version from
                 // the watch.
-                news.send_if_modified(|news| {
-                    let nothing = news.is_none();
+                update.send_if_modified(|update| {
+                    let nothing = update.is_none();
                     if nothing {
-                        *news = Some(ClaimNews::Look);
+                        *update = Some(ClaimUpdate::NeedsRead);
                     }
                     nothing
                 });
@@ -66,17 +66,17 @@ fn hear(engine: &Arc<Engine>, watched: Watched) {
     }
 }
 
-fn version_seen(engine: &Arc<Engine>, version: ClaimVersion) {
-    if let Some(news) = engine.follower(&version.name) {
-        news.send_if_modified(|news| {
-            let newer = match news {
-                Some(ClaimNews::Version(known)) => {
+fn on_version(engine: &Arc<Engine>, version: ClaimVersion) {
+    if let Some(update) = engine.update_sender(&version.name) {
+        update.send_if_modified(|update| {
+            let newer = match update {
+                Some(ClaimUpdate::Version(known)) => {
                     known.uid != version.uid || known.version < version.version
                 }
-                Some(ClaimNews::Look) | None => true,
+                Some(ClaimUpdate::NeedsRead) | None => true,
             };
             if newer {
-                *news = Some(ClaimNews::Version(Arc::new(version)));
+                *update = Some(ClaimUpdate::Version(Arc::new(version)));
             }
             newer
         });
@@ -87,6 +87,6 @@ fn version_seen(engine: &Arc<Engine>, version: ClaimVersion) {
         && engine.is_stray(&version.name, &version.uid)
     {
         debug!(target: "sluice::client", claim = version.name, "found an orphaned claim");
-        orphans::look_for(engine, &version.name);
+        orphans::reap(engine, &version.name);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data::{Belief, ClaimRef, Loss, ReleaseError, Token, Wanted};
+use crate::data::{ClaimRef, LeaseState, Loss, ReleaseError, Token, Wanted};
 use crate::engine::Engine;
 use crate::hold::{Hold, Intent};
 
@@ -35,10 +35,10 @@ use crate::hold::{Hold, Intent};
 /// ```
 #[must_use = "the slots are released as soon as this guard is dropped"]
 pub struct Slots {
-    held: Option<Guarded>,
+    held: Option<SlotsInner>,
 }
 
-struct Guarded {
+struct SlotsInner {
     hold: Arc<Hold>,
     engine: Arc<Engine>,
     /// Whether other acquisitions may use the same claim.
@@ -47,14 +47,14 @@ struct Guarded {
 
 impl Slots {
     /// Creates the guard for an empty request.
-    pub(crate) fn nothing() -> Self {
+    pub(crate) fn empty() -> Self {
         Self { held: None }
     }
 
     /// Creates the guard for an acquisition, which may not have been granted yet.
-    pub(crate) fn of(hold: Arc<Hold>, engine: Arc<Engine>) -> Self {
+    pub(crate) fn new(hold: Arc<Hold>, engine: Arc<Engine>) -> Self {
         Self {
-            held: Some(Guarded {
+            held: Some(SlotsInner {
                 hold,
                 engine,
                 may_share: false,
@@ -104,10 +104,10 @@ impl Slots {
     }
 
     /// Returns the current state of the lease.
-    pub fn state(&self) -> Belief {
+    pub fn state(&self) -> LeaseState {
         match &self.held {
-            None => Belief::Held,
-            Some(held) => held.hold.belief().unwrap_or(Belief::Lost),
+            None => LeaseState::Held,
+            Some(held) => held.hold.lease_state().unwrap_or(LeaseState::Lost),
         }
     }
 
@@ -131,7 +131,7 @@ impl Slots {
     /// Returns the cause if the slots have been lost.
     pub fn check(&self) -> Result<(), Loss> {
         match (&self.held, self.state()) {
-            (Some(held), Belief::Lost) => Err(held.hold.loss().unwrap_or(Loss::Closed)),
+            (Some(held), LeaseState::Lost) => Err(held.hold.loss().unwrap_or(Loss::Closed)),
             _ => Ok(()),
         }
     }
@@ -181,14 +181,14 @@ impl Slots {
         };
         let hold = Arc::clone(&held.hold);
         if let Err(loss) = self.check() {
-            hold.intend(Intent::Release);
+            hold.set_intent(Intent::Release);
             return Err(ReleaseError::Lost {
                 claim: hold.name().to_owned(),
                 loss,
             });
         }
         drop(self);
-        hold.ended().await
+        hold.finished().await
     }
 
     /// Consumes the guard without releasing the slots, and returns a reference to the claim.
@@ -217,8 +217,8 @@ impl Slots {
         let Some(held) = self.held.as_ref().filter(|held| !held.may_share) else {
             return Err(self);
         };
-        held.engine.leave_alone(&held.hold.uid());
-        held.hold.intend(Intent::Detach);
+        held.engine.mark_untouchable(&held.hold.uid());
+        held.hold.set_intent(Intent::Detach);
         Ok(ClaimRef {
             namespace: held.engine.store().namespace().to_owned(),
             name: held.hold.name().to_owned(),
@@ -228,10 +228,10 @@ impl Slots {
     }
 
     /// Reduces the claim to this many copies.
-    pub(crate) fn keep(&self, copies: u32) {
+    pub(crate) fn reduce_copies(&self, copies: u32) {
         if let Some(held) = &self.held {
-            held.hold.lease(|lease, _| lease.keep(copies));
-            held.engine.wake_follower(held.hold.name());
+            held.hold.lease(|lease, _| lease.reduce_copies(copies));
+            held.engine.wake_task(held.hold.name());
         }
     }
 
@@ -245,11 +245,11 @@ impl Drop for Slots {
     fn drop(&mut self) {
         if let Some(held) = &self.held {
             let (engine, hold) = (&held.engine, &held.hold);
-            if engine.record.is_enabled() && hold.holds_alone() {
+            if engine.idle_claims.is_enabled() && hold.holds_alone() {
                 // The process may exit before the release is sent.
-                engine.record.add(&hold.uid(), hold.name());
+                engine.idle_claims.add(&hold.uid(), hold.name());
             }
-            hold.intend(Intent::Release);
+            hold.set_intent(Intent::Release);
         }
     }
 }

@@ -8,64 +8,66 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
-use super::caller::{Caller, GaveUp};
-use super::life::{Life, takes};
-use super::messages::{Act, Answer, Call, End, Event, Moment};
+use super::caller::{Caller, GiveUpReason};
+use super::life::{ClaimLifecycle, is_take};
+use super::messages::{
+    Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome,
+};
 use super::{orphans, requests};
 use crate::data::{AcquireError, Loss, ReleaseError, Token, sleep};
-use crate::engine::{ClaimNews, Counted, Engine, NameLock, Permit, Registration};
+use crate::engine::{ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard};
 use crate::hold::{EventKind, Grant, Hold, Intent};
 use crate::store::{ClaimVersion, StoreError};
 
 /// A request in flight.
-type UnderWay = BoxFuture<'static, Result<Answer, StoreError>>;
+type InFlightCall = BoxFuture<'static, Result<StoreResponse, StoreError>>;
 
 /// The task that manages one claim.
 ///
 /// Field order matters: the claim name must be freed before the task leaves the engine's task
 /// count.
 pub(super) struct Task {
-    life: Life,
+    lifecycle: ClaimLifecycle,
     caller: Caller,
     hold: Arc<Hold>,
     engine: Arc<Engine>,
-    news: watch::Receiver<Option<ClaimNews>>,
+    updates: watch::Receiver<Option<ClaimUpdate>>,
     /// Locks the claim name in the pod until the claim is released or this task finishes.
     name_lock: Option<NameLock>,
     registration: Option<Registration>,
     /// Held for as long as the claim is pending, unless it is exempt from admission control.
     permit: Option<Permit>,
-    _counted: Counted,
+    _task_guard: TaskCountGuard,
 }
 
 /// Returns the current time and watch health, as input for the state machine.
-pub(super) fn moment(engine: &Engine) -> Moment {
-    Moment {
+pub(super) fn event_context(engine: &Engine) -> EventContext {
+    EventContext {
         now: engine.now(),
-        roll: fastrand::f64(),
-        watched: engine.watch_works.load(Ordering::Relaxed),
+        jitter: fastrand::f64(),
+        watch_healthy: engine.watch_healthy.load(Ordering::Relaxed),
     }
 }
 
 impl Task {
     pub(super) fn new(
-        life: Life,
+        lifecycle: ClaimLifecycle,
         caller: Caller,
         hold: Arc<Hold>,
         registration: Registration,
-        counted: Counted,
+        task_guard: TaskCountGuard,
         name_lock: Option<NameLock>,
     ) -> Self {
         Self {
-            life,
+            lifecycle,
             caller,
             hold,
-            engine: Arc::clone(counted.engine()),
-            news: registration.news.clone(),
+            engine: Arc::clone(task_guard.engine()),
+            updates: registration.updates.clone(),
             name_lock,
             registration: Some(registration),
             permit: None,
-            _counted: counted,
+            _task_guard: task_guard,
         }
     }
 
@@ -77,27 +79,27 @@ impl Task {
     /// Runs the task to completion.
     pub(super) async fn run(mut self) {
         loop {
-            let (end, was_preempted) = self.follow().await;
+            let (outcome, was_preempted) = self.drive().await;
             if !was_preempted || !self.caller.is_waiting() {
-                return self.end(end);
+                return self.finish(outcome);
             }
-            if end != End::Released(Ok(())) {
-                let request = &self.caller.plan().shown;
+            if outcome != TaskOutcome::Released(Ok(())) {
+                let request = &self.caller.plan().summary;
                 let message = format!("{request}: failed to withdraw its claim; retry the request");
                 self.caller.fail(AcquireError::Unavailable(message));
-                return self.end(end);
+                return self.finish(outcome);
             }
             if !self.requeue().await {
-                return self.hold.end(Ok(()));
+                return self.hold.finish(Ok(()));
             }
         }
     }
 
     /// Waits for a new permit after the claim was withdrawn. Returns false if the caller gives up first.
     async fn requeue(&mut self) -> bool {
-        self.engine.note_done(&self.hold.uid());
+        self.engine.record_done(&self.hold.uid());
         self.hold.set_uid("");
-        self.life = self.life.restart();
+        self.lifecycle = self.lifecycle.restart();
         let Some(permit) = &self.permit else {
             return true;
         };
@@ -107,68 +109,68 @@ impl Task {
 
     /// Drives the state machine to completion. Also returns whether the claim was withdrawn because
     /// of a preemption.
-    async fn follow(&mut self) -> (End, bool) {
+    async fn drive(&mut self) -> (TaskOutcome, bool) {
         let mut was_preempted = false;
-        let mut under_way: Option<UnderWay> = None;
-        let mut event = Event::Time;
+        let mut in_flight: Option<InFlightCall> = None;
+        let mut event = LifecycleEvent::Timer;
         loop {
-            let at = moment(&self.engine);
-            let (acts, wakes_in) = self.hold.with_lease(|lease| {
-                let acts = self.life.on(event, lease, &at);
-                (acts, self.life.wakes_in(lease.as_ref(), &at))
+            let cx = event_context(&self.engine);
+            let (actions, next_wakeup) = self.hold.with_lease(|lease| {
+                let actions = self.lifecycle.handle(event, lease, &cx);
+                (actions, self.lifecycle.next_wakeup(lease.as_ref(), &cx))
             });
-            for act in acts {
-                match act {
-                    Act::Send(request) => under_way = Some(self.send(request)),
-                    Act::End(end) => return (end, was_preempted),
-                    act => self.perform(act),
+            for action in actions {
+                match action {
+                    Action::Send(request) => in_flight = Some(self.send(request)),
+                    Action::Finish(outcome) => return (outcome, was_preempted),
+                    action => self.perform(action),
                 }
             }
-            let listens = self.life.listens();
-            let preemptible = self.permit.as_ref().filter(|_| self.life.is_pending());
+            let wants_updates = self.lifecycle.wants_updates();
+            let preemptible = self.permit.as_ref().filter(|_| self.lifecycle.is_pending());
             event = tokio::select! {
                 biased;
                 why = self.caller.gives_up() => match why {
-                    GaveUp::Ended(intent) => Event::Ended(intent),
-                    _ => Event::GaveUp,
+                    GiveUpReason::GuardDropped(intent) => LifecycleEvent::GuardDropped(intent),
+                    _ => LifecycleEvent::GaveUp,
                 },
-                answer = answered(&mut under_way) => Event::Answer(answer),
-                news = next_news(&mut self.news), if listens => match news {
-                    ClaimNews::Version(version) => Event::Seen(version),
-                    ClaimNews::Look => Event::Missed,
+                response = next_response(&mut in_flight) => LifecycleEvent::Response(response),
+                updates = next_update(&mut self.updates), if wants_updates => match updates {
+                    ClaimUpdate::Version(version) => LifecycleEvent::Watched(version),
+                    ClaimUpdate::NeedsRead => LifecycleEvent::MaybeStale,
                 },
                 () = preempted(preemptible) => {
                     was_preempted = true;
-                    Event::GaveUp
+                    LifecycleEvent::GaveUp
                 }
-                () = sleep(wakes_in) => Event::Time,
+                () = sleep(next_wakeup) => LifecycleEvent::Timer,
             };
         }
     }
 
-    fn perform(&mut self, act: Act) {
-        match act {
-            Act::Claimed(claim) => {
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Claimed(claim) => {
                 self.hold.set_uid(&claim.uid);
                 // A claim that can be taken over keeps its queue position for the next process.
                 let plan = self.caller.plan();
                 if plan.id.is_none() && !plan.spec.takeover {
-                    self.engine.record.add(&claim.uid, &claim.name);
+                    self.engine.idle_claims.add(&claim.uid, &claim.name);
                 }
             }
-            Act::HandOver(claim) => self.hand_over(&claim),
-            Act::Fail(error) => self.caller.fail(error),
-            Act::TimedOut => self.caller.timed_out(),
-            Act::LimitsMissing => {
+            Action::HandOver(claim) => self.hand_over(&claim),
+            Action::Fail(error) => self.caller.fail(error),
+            Action::TimedOut => self.caller.timed_out(),
+            Action::LimitsMissing => {
                 let wanted = self.caller.plan().wanted();
                 for wanted in wanted.iter().filter(|wanted| !wanted.lock) {
-                    self.engine.note_limit(&wanted.key, false);
+                    self.engine.record_limit(&wanted.key, false);
                 }
             }
-            Act::Recalled => self.caller.recalled(),
-            Act::Lost(loss) => self.lost(loss),
+            Action::Recalled => self.caller.recalled(),
+            Action::Lost(loss) => self.lost(loss),
             // Handled by the loop in `drive`.
-            Act::Send(_) | Act::End(_) => {}
+            Action::Send(_) | Action::Finish(_) => {}
         }
     }
 
@@ -183,18 +185,18 @@ impl Task {
         let grant = Grant {
             missing: self.caller.plan().missing(&tokens, namespace),
             tokens,
-            known_by: claim.status.grants.iter().map(|it| it.token).collect(),
+            recorded_tokens: claim.status.grants.iter().map(|it| it.token).collect(),
             uses: uses.unwrap_or(1),
             copies: claim.spec.copies_in(&claim.status),
-            comes_back: claim.status.comes_back,
+            refill: claim.status.comes_back,
             notified_at: None,
         };
         self.hold.grant(|it| *it = grant);
-        let takes = takes(claim);
+        let takes = is_take(claim);
         // A pooled claim emits an event for each use instead.
-        if !self.hold.is_kept() {
+        if !self.hold.is_pooled() {
             // The claim is in use from now on.
-            self.engine.record.remove(&claim.uid);
+            self.engine.idle_claims.remove(&claim.uid);
             let waited = self.caller.waited();
             let event = self.emit(EventKind::Acquired { waited });
             // Slots taken from a rate limit have no `Released` event.
@@ -202,7 +204,7 @@ impl Task {
         }
         if !self.caller.succeed() || takes {
             // The caller is gone, or has nothing to hold.
-            self.hold.intend(Intent::Release);
+            self.hold.set_intent(Intent::Release);
         }
     }
 
@@ -212,68 +214,68 @@ impl Task {
         if follows == 0 {
             let why = format!(
                 "{}: the claim was lost before the slots were acquired: {loss}",
-                self.caller.plan().shown
+                self.caller.plan().summary
             );
             self.caller.fail(AcquireError::Unavailable(why));
         } else {
             self.emit_lost(loss.clone(), follows);
         }
         let claim = self.hold.name().to_owned();
-        self.hold.end(Err(ReleaseError::Lost { claim, loss }));
+        self.hold.finish(Err(ReleaseError::Lost { claim, loss }));
     }
 
     /// Finishes the task. No further requests are sent.
-    fn end(mut self, end: End) {
+    fn finish(mut self, outcome: TaskOutcome) {
         let claim = self.hold.name().to_owned();
         let (uid, held) = (self.hold.uid(), self.hold.held_for());
         let follows = self.hold.acquired_event();
-        let ended = match end {
-            End::Nothing {
+        let result = match outcome {
+            TaskOutcome::NoClaim {
                 error,
-                open,
-                swapped,
+                in_doubt: open,
+                takeover_uid: swapped,
             } => {
                 // Free the name for a later acquisition. Until one starts, `orphans` searches for
                 // the claim.
                 if open {
-                    self.engine.note_no_answer(&claim);
+                    self.engine.record_in_doubt(&claim);
                 }
                 self.registration = None;
                 self.name_lock = None;
                 if let Some(uid) = swapped {
-                    self.engine.leave_alone(&uid);
+                    self.engine.mark_untouchable(&uid);
                 }
                 if open {
-                    orphans::look_for(&self.engine, &claim);
+                    orphans::reap(&self.engine, &claim);
                 }
                 if let Some(error) = error {
                     self.caller.fail(error);
                 }
                 Ok(())
             }
-            End::Over => {
-                self.engine.note_done(&uid);
+            TaskOutcome::Finished => {
+                self.engine.record_done(&uid);
                 Ok(())
             }
-            End::Left => {
+            TaskOutcome::Detached => {
                 debug!(target: "sluice::client", claim, "leaving the claim to expire");
-                self.engine.record.remove(&uid);
-                self.engine.leave_alone(&uid);
+                self.engine.idle_claims.remove(&uid);
+                self.engine.mark_untouchable(&uid);
                 Ok(())
             }
-            End::Yielded => {
-                self.engine.record.remove(&uid);
+            TaskOutcome::Yielded => {
+                self.engine.idle_claims.remove(&uid);
                 let loss = Loss::Adopted;
                 if follows != 0 {
                     self.emit_lost(loss.clone(), follows);
                 }
                 Err(ReleaseError::Lost { claim, loss })
             }
-            End::Released(released) => {
+            TaskOutcome::Released(released) => {
                 if follows != 0 {
                     self.emit(EventKind::Released { held, follows });
                 }
-                self.engine.note_done(&uid);
+                self.engine.record_done(&uid);
                 // The next identical request may need this name.
                 self.name_lock = None;
                 released.map_err(|detail| {
@@ -282,7 +284,7 @@ impl Task {
                 })
             }
         };
-        self.hold.end(ended);
+        self.hold.finish(result);
     }
 
     fn emit_lost(&self, loss: Loss, follows: u64) {
@@ -296,16 +298,18 @@ impl Task {
     /// Emits an event and returns its ID.
     fn emit(&self, kind: EventKind) -> u64 {
         let (name, uid) = (self.hold.name(), self.hold.uid());
-        let shown = &self.caller.plan().shown;
-        self.engine.events().tell(name, Some(&uid), shown, kind)
+        let description = &self.caller.plan().summary;
+        self.engine
+            .events()
+            .publish(name, Some(&uid), description, kind)
     }
 
     /// Sends a request.
-    fn send(&mut self, request: Call) -> UnderWay {
-        if request == Call::TakeName {
+    fn send(&mut self, request: StoreCall) -> InFlightCall {
+        if request == StoreCall::LockName {
             self.name_lock = self.engine.claim_names.take(self.hold.name());
             let taken = match self.name_lock {
-                Some(_) => Ok(Answer::Done),
+                Some(_) => Ok(StoreResponse::Done),
                 None => Err(StoreError::Unknown(
                     "the claim name is locked by another process in this pod".to_owned(),
                 )),
@@ -356,13 +360,13 @@ fn tokens(claim: &ClaimVersion) -> Vec<Token> {
 }
 
 /// Waits for the response to the request in flight. Never completes if there is none.
-async fn answered(under_way: &mut Option<UnderWay>) -> Result<Answer, StoreError> {
-    let answer = match under_way {
-        Some(under_way) => under_way.await,
+async fn next_response(in_flight: &mut Option<InFlightCall>) -> Result<StoreResponse, StoreError> {
+    let response = match in_flight {
+        Some(in_flight) => in_flight.await,
         None => std::future::pending().await,
     };
-    *under_way = None;
-    answer
+    *in_flight = None;
+    response
 }
 
 /// Waits until the permit is preempted. Never completes if there is none.
@@ -374,14 +378,14 @@ async fn preempted(permit: Option<&Permit>) {
 }
 
 /// Waits for the next update from the watch.
-async fn next_news(news: &mut watch::Receiver<Option<ClaimNews>>) -> ClaimNews {
+async fn next_update(updates: &mut watch::Receiver<Option<ClaimUpdate>>) -> ClaimUpdate {
     loop {
-        if news.changed().await.is_err() {
+        if updates.changed().await.is_err() {
             // Unreachable while the task is running, because the registry owns the sender.
             std::future::pending::<()>().await;
         }
-        if let Some(word) = news.borrow_and_update().clone() {
-            return word;
+        if let Some(update) = updates.borrow_and_update().clone() {
+            return update;
         }
     }
 }

@@ -101,11 +101,11 @@ pub fn parse<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
 /// The server rejects such a request without processing it, and increases the delay if the client
 /// retries too early.
 pub fn retry_after(status: &Status) -> Option<Duration> {
-    let asked = status
+    let requested = status
         .details
         .as_ref()
         .map_or(0, |it| it.retry_after_seconds);
-    let seconds = asked.clamp(1, RETRY_AFTER_MAX_SECONDS);
+    let seconds = requested.clamp(1, RETRY_AFTER_MAX_SECONDS);
     (status.code == 429).then(|| Duration::from_secs(seconds.into()))
 }
 
@@ -198,9 +198,9 @@ mod tests {
         let kube::Error::Api(status) = &error else {
             panic!("{error}");
         };
-        let pause = retry_after(status).map(|it| it.as_secs());
+        let delay = retry_after(status).map(|it| it.as_secs());
         let (outcome, message) = outcome(error);
-        (outcome, message, pause)
+        (outcome, message, delay)
     }
 
     #[tokio::test]
@@ -208,7 +208,7 @@ mod tests {
         let plain = "Too many requests, please try again later.";
         let status =
             r#"{"kind":"Status","code":429,"message":"m","details":{"retryAfterSeconds":3}}"#;
-        for (code, after, body, outcome, message, pause) in [
+        for (code, after, body, outcome, message, delay) in [
             (429, "32", plain, Outcome::Busy, plain, Some(32)),
             (429, "", status, Outcome::Busy, "m", Some(3)),
             (429, "", plain, Outcome::Busy, plain, Some(1)),
@@ -226,7 +226,7 @@ mod tests {
             let found = rejected(code, after, body).await;
             assert_eq!(
                 found,
-                (outcome, message.to_owned(), pause),
+                (outcome, message.to_owned(), delay),
                 "{code} {after}"
             );
         }

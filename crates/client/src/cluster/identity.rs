@@ -23,99 +23,99 @@ use serde_json::{Value, json};
 use tracing::{info, warn};
 
 use super::apiserver::{JSON, JSON_PATCH};
-use super::connect::{BeforeRenewal, Door, Proof};
+use super::connect::{AuthClient, BeforeRenewal, CachedCredentials};
 use super::requests::call;
 use crate::data::locked;
 use crate::store::StoreError;
 use sluice_api::{SlotClaim, names};
 
 /// Maximum time for which the claim transfer may delay the use of new credentials.
-const HANDED_OVER_WITHIN: Duration = Duration::from_secs(10);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum interval between checks of credential expiry. It is short because the clock may jump.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval between those checks, which applies while a refresh is due.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The user name and credentials of a client.
 pub(crate) struct Identity {
     /// The authenticating client, or `None` if the caller supplied the kube client.
-    door: Option<Arc<Door>>,
+    auth: Option<Arc<AuthClient>>,
     client: Client,
     /// API path of the claims in the client's namespace.
     claims: String,
     /// This client's sessions, which identify its claims.
     sessions: Mutex<BTreeSet<String>>,
-    names: tokio::sync::Mutex<Names>,
+    names: tokio::sync::Mutex<UserHistory>,
 }
 
 #[derive(Default)]
-struct Names {
-    now: Option<Named>,
+struct UserHistory {
+    current: Option<AuthenticatedUser>,
     /// The previous user, whose credentials may still be valid.
-    former: Option<Named>,
+    previous: Option<AuthenticatedUser>,
 }
 
 #[derive(Clone)]
-struct Named {
+struct AuthenticatedUser {
     /// `None` if the caller supplied the kube client.
-    proof: Option<Arc<Proof>>,
+    cached: Option<Arc<CachedCredentials>>,
     name: String,
 }
 
 impl Identity {
-    pub(crate) fn new(client: Client, door: Option<Arc<Door>>, claims: String) -> Arc<Self> {
+    pub(crate) fn new(client: Client, auth: Option<Arc<AuthClient>>, claims: String) -> Arc<Self> {
         let identity = Arc::new(Self {
-            door,
+            auth,
             client,
             claims,
             sessions: Mutex::default(),
             names: tokio::sync::Mutex::default(),
         });
-        if let Some(door) = &identity.door {
+        if let Some(auth) = &identity.auth {
             let listener = Arc::downgrade(&identity);
-            door.credentials().tell(listener);
+            auth.credentials().subscribe(listener);
         }
         identity
     }
 
     /// Records a session, so that its claims are transferred too.
-    pub(crate) fn note_session(&self, session: &str) {
+    pub(crate) fn record_session(&self, session: &str) {
         let mut sessions = locked(&self.sessions);
         sessions.insert(session.to_owned());
     }
 
     /// Keeps the credentials fresh, even while no requests are sent. Never returns.
-    pub(crate) async fn keep_up<T>(&self) -> T {
-        let Some(door) = &self.door else {
+    pub(crate) async fn keep_refreshed<T>(&self) -> T {
+        let Some(auth) = &self.auth else {
             return std::future::pending().await;
         };
         loop {
-            let due = door.credentials().due_in().unwrap_or(LOOK_EVERY);
-            tokio::time::sleep(due.clamp(LOOK_AGAIN, LOOK_EVERY)).await;
+            let due = auth.credentials().due_in().unwrap_or(POLL_INTERVAL_MAX);
+            tokio::time::sleep(due.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
             // Ignore failures; the next request reports them.
-            let _ = door.credentials().current().await;
+            let _ = auth.credentials().current().await;
         }
     }
 
     /// Returns the authenticated user name. Queries the server once per set of credentials.
     pub(crate) async fn name(&self) -> Result<String, StoreError> {
-        let proof = match &self.door {
-            Some(door) => {
-                let proof = door.credentials().current().await;
-                Some(proof.map_err(|error| StoreError::Unknown(error.to_string()))?)
+        let cached = match &self.auth {
+            Some(auth) => {
+                let cached = auth.credentials().current().await;
+                Some(cached.map_err(|error| StoreError::Unknown(error.to_string()))?)
             }
             None => None,
         };
         let mut names = self.names.lock().await;
-        if let Some(now) = &names.now
-            && same(now.proof.as_ref(), proof.as_ref())
+        if let Some(current) = &names.current
+            && same(current.cached.as_ref(), cached.as_ref())
         {
-            return Ok(now.name.clone());
+            return Ok(current.name.clone());
         }
-        let name = ask(&self.client_of(proof.as_ref())).await?;
-        names.now = Some(Named {
-            proof,
+        let name = query_user_name(&self.client_of(cached.as_ref())).await?;
+        names.current = Some(AuthenticatedUser {
+            cached,
             name: name.clone(),
         });
         Ok(name)
@@ -124,21 +124,21 @@ impl Identity {
     /// Transfers a claim from the previous user name to the current one. Returns `false` if there
     /// is no previous name or the transfer fails.
     pub(crate) async fn take_over(&self, claim: &str) -> bool {
-        let (former, now) = {
+        let (previous, current) = {
             let names = self.names.lock().await;
-            match (&names.former, &names.now) {
-                (Some(former), Some(now)) if former.name != now.name => {
-                    (former.clone(), now.name.clone())
+            match (&names.previous, &names.current) {
+                (Some(previous), Some(current)) if previous.name != current.name => {
+                    (previous.clone(), current.name.clone())
                 }
                 _ => return false,
             }
         };
-        self.hand_over(&former, claim, &now).await
+        self.transfer(&previous, claim, &current).await
     }
 
-    async fn hand_over(&self, former: &Named, claim: &str, to: &str) -> bool {
+    async fn transfer(&self, previous: &AuthenticatedUser, claim: &str, to: &str) -> bool {
         let body = json!([
-            {"op": "test", "path": "/spec/user", "value": former.name},
+            {"op": "test", "path": "/spec/user", "value": previous.name},
             {"op": "replace", "path": "/spec/user", "value": to},
         ]);
         let path = format!(
@@ -146,26 +146,30 @@ impl Identity {
             self.claims,
             names::FIELD_MANAGER
         );
-        let client = self.client_of(former.proof.as_ref());
-        let handed: Result<SlotClaim, _> =
+        let client = self.client_of(previous.cached.as_ref());
+        let transferred: Result<SlotClaim, _> =
             call(&client, Method::PATCH, &path, JSON_PATCH, Some(&body)).await;
-        match handed {
+        match transferred {
             Ok(_) => true,
             Err(error) => {
-                warn!(target: "sluice::client", claim, from = former.name, to, %error, "failed to transfer claim to the new user name");
+                warn!(target: "sluice::client", claim, from = previous.name, to, %error, "failed to transfer claim to the new user name");
                 false
             }
         }
     }
 
-    fn client_of(&self, proof: Option<&Arc<Proof>>) -> Client {
-        match (&self.door, proof) {
-            (Some(door), Some(proof)) => door.as_who(proof),
+    fn client_of(&self, cached: Option<&Arc<CachedCredentials>>) -> Client {
+        match (&self.auth, cached) {
+            (Some(auth), Some(cached)) => auth.pinned_client(cached),
             _ => self.client.clone(),
         }
     }
 
-    async fn hand_all_over(&self, before: Arc<Proof>, next: Arc<Proof>) -> Result<(), StoreError> {
+    async fn transfer_all(
+        &self,
+        before: Arc<CachedCredentials>,
+        next: Arc<CachedCredentials>,
+    ) -> Result<(), StoreError> {
         let sessions: Vec<String> = {
             let sessions = locked(&self.sessions);
             sessions.iter().cloned().collect()
@@ -174,30 +178,30 @@ impl Identity {
             return Ok(());
         }
         let mut names = self.names.lock().await;
-        let known = names.now.take();
-        let known = known.filter(|now| same(now.proof.as_ref(), Some(&before)));
-        let former = match known {
+        let known = names.current.take();
+        let known = known.filter(|current| same(current.cached.as_ref(), Some(&before)));
+        let previous = match known {
             Some(named) => named,
-            None => Named {
-                name: ask(&self.client_of(Some(&before))).await?,
-                proof: Some(before),
+            None => AuthenticatedUser {
+                name: query_user_name(&self.client_of(Some(&before))).await?,
+                cached: Some(before),
             },
         };
-        let name = ask(&self.client_of(Some(&next))).await?;
-        let now = Named {
-            proof: Some(next),
+        let name = query_user_name(&self.client_of(Some(&next))).await?;
+        let current = AuthenticatedUser {
+            cached: Some(next),
             name: name.clone(),
         };
-        *names = Names {
-            now: Some(now),
-            former: Some(former.clone()),
+        *names = UserHistory {
+            current: Some(current),
+            previous: Some(previous.clone()),
         };
         drop(names);
-        if name == former.name {
+        if name == previous.name {
             return Ok(());
         }
-        info!(target: "sluice::client", from = former.name, to = name, "user name changed after a credential refresh");
-        let client = self.client_of(former.proof.as_ref());
+        info!(target: "sluice::client", from = previous.name, to = name, "user name changed after a credential refresh");
+        let client = self.client_of(previous.cached.as_ref());
         let sessions = sessions.join(",");
         let path = format!(
             "{}?labelSelector={}+in+({sessions})",
@@ -209,19 +213,23 @@ impl Identity {
         let held = held
             .items
             .iter()
-            .filter(|claim| claim.spec.user == former.name);
+            .filter(|claim| claim.spec.user == previous.name);
         let held = held.filter_map(|claim| claim.metadata.name.as_deref());
-        let handed = held.map(|claim| self.hand_over(&former, claim, &name));
-        futures::future::join_all(handed).await;
+        let transferred = held.map(|claim| self.transfer(&previous, claim, &name));
+        futures::future::join_all(transferred).await;
         Ok(())
     }
 }
 
 impl BeforeRenewal for Identity {
-    fn renewed(self: Arc<Self>, before: Arc<Proof>, next: Arc<Proof>) -> BoxFuture<'static, ()> {
+    fn renewed(
+        self: Arc<Self>,
+        before: Arc<CachedCredentials>,
+        next: Arc<CachedCredentials>,
+    ) -> BoxFuture<'static, ()> {
         async move {
-            let handed = self.hand_all_over(before, next);
-            match tokio::time::timeout(HANDED_OVER_WITHIN, handed).await {
+            let transferred = self.transfer_all(before, next);
+            match tokio::time::timeout(TRANSFER_TIMEOUT, transferred).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
                     warn!(target: "sluice::client", %error, "failed to determine which claims to transfer to the new user name");
@@ -234,7 +242,7 @@ impl BeforeRenewal for Identity {
 }
 
 /// Returns whether both are the same credentials, and so have the same user name.
-fn same(one: Option<&Arc<Proof>>, other: Option<&Arc<Proof>>) -> bool {
+fn same(one: Option<&Arc<CachedCredentials>>, other: Option<&Arc<CachedCredentials>>) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => one.is_same(other),
         (None, None) => true,
@@ -242,11 +250,11 @@ fn same(one: Option<&Arc<Proof>>, other: Option<&Arc<Proof>>) -> bool {
     }
 }
 
-async fn ask(client: &Client) -> Result<String, StoreError> {
+async fn query_user_name(client: &Client) -> Result<String, StoreError> {
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
-    let answer: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
-    let name = answer["status"]["userInfo"]["username"].as_str();
+    let response: Value = call(client, Method::POST, path, JSON, Some(&review)).await?;
+    let name = response["status"]["userInfo"]["username"].as_str();
     let name = name.filter(|name| !name.is_empty()).map(str::to_owned);
     name.ok_or_else(|| StoreError::Refused("the server did not report a user name".to_owned()))
 }

@@ -16,12 +16,12 @@ use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 const HOLDERS_MAX: usize = 100;
 
 /// Reads the state of a limit or lock, if the caller has permission.
-pub(crate) async fn status(client: &Client, own: &str, wanted: &Wanted) -> LimitStatus {
+pub(crate) async fn status(client: &Client, own_namespace: &str, wanted: &Wanted) -> LimitStatus {
     let mut status = LimitStatus::of(wanted);
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
         return status;
     };
-    let namespace = key.namespace.as_ref().map_or(own, String::as_str);
+    let namespace = key.namespace.as_ref().map_or(own_namespace, String::as_str);
     let name = key.key.object_name();
     let read = if wanted.lock {
         let locks: Api<Lock> = Api::namespaced(client.clone(), namespace);
@@ -30,7 +30,7 @@ pub(crate) async fn status(client: &Client, own: &str, wanted: &Wanted) -> Limit
             let status = lock.status.unwrap_or_default();
             Some(Found {
                 idle: idle(lock.spec.mode, &lock.metadata).to_owned(),
-                ..found(None, &status, own)
+                ..found(None, &status, own_namespace)
             })
         })
     } else {
@@ -45,7 +45,7 @@ pub(crate) async fn status(client: &Client, own: &str, wanted: &Wanted) -> Limit
                 idle: idle(limit.spec.mode, &limit.metadata).to_owned(),
                 coming_back: used,
                 decay: limit.spec.decay,
-                ..found(slots, &status.ledger, own)
+                ..found(slots, &status.ledger, own_namespace)
             })
         })
     };
@@ -81,17 +81,17 @@ fn idle(mode: Mode, meta: &ObjectMeta) -> &'static str {
 }
 
 /// Summarizes a status. Holders in the client's own namespace are displayed without the namespace.
-fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own: &str) -> Found {
+fn found<A>(slots: Option<i64>, status: &LedgerStatus<A>, own_namespace: &str) -> Found {
     let holder = |lease: &Lease<A>| {
         let kind = match lease.kind {
             HolderKind::Pod => "pod",
             HolderKind::Claim => "claim",
             HolderKind::Job => "job",
         };
-        let stranger = lease.namespace.as_deref().filter(|it| *it != own);
-        let is_ours = stranger.is_none() && lease.kind == HolderKind::Claim;
+        let other_namespace = lease.namespace.as_deref().filter(|it| *it != own_namespace);
+        let is_ours = other_namespace.is_none() && lease.kind == HolderKind::Claim;
         HeldBy {
-            who: match stranger {
+            who: match other_namespace {
                 Some(namespace) => format!("{kind} {namespace}/{}", lease.name),
                 None => format!("{kind} {}", lease.name),
             },

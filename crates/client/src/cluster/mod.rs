@@ -43,9 +43,9 @@ use sluice_api::names;
 use sluice_api::{SlotClaim, claim};
 
 use apiserver::{JSON, JSON_PATCH, MERGE_PATCH};
-use connect::Door;
+use connect::AuthClient;
 use identity::Identity;
-use requests::{call, meaning};
+use requests::{call, store_error};
 pub use server_clock::ServerClock;
 use warnings::PriorityWarnings;
 
@@ -81,9 +81,9 @@ impl Cluster {
     pub fn connect(config: Config, namespace: Option<String>) -> Result<Self, ConnectError> {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
-        let (client, _, door) = connect::open(config.clone(), None)?;
+        let (client, _, auth) = connect::open(config.clone(), None)?;
         let (renewals, _, _) = connect::open(config, None)?;
-        let cluster = Self::new(client, renewals, namespace, Some(door));
+        let cluster = Self::new(client, renewals, namespace, Some(auth));
         Ok(Self {
             server: Some(server),
             ..cluster
@@ -96,10 +96,15 @@ impl Cluster {
         Self::new(client.clone(), client, namespace, None)
     }
 
-    fn new(client: Client, renewals: Client, namespace: String, door: Option<Arc<Door>>) -> Self {
+    fn new(
+        client: Client,
+        renewals: Client,
+        namespace: String,
+        auth: Option<Arc<AuthClient>>,
+    ) -> Self {
         let claims = SlotClaim::url_path(&(), Some(&namespace));
         Self {
-            identity: Identity::new(client.clone(), door, claims.clone()),
+            identity: Identity::new(client.clone(), auth, claims.clone()),
             client,
             renewals,
             namespace,
@@ -132,11 +137,15 @@ impl Cluster {
             self.warnings.log(priority, response.headers());
             apiserver::read(response).await
         };
-        created.await.map_err(|error| meaning(error, true))
+        created.await.map_err(|error| store_error(error, true))
     }
 
     /// Creates the limit or lock with this key. `build` constructs the object from its name.
-    async fn create_for<K>(&self, key: &str, made: impl FnOnce(&str) -> K) -> Result<(), StoreError>
+    async fn create_for<K>(
+        &self,
+        key: &str,
+        build: impl FnOnce(&str) -> K,
+    ) -> Result<(), StoreError>
     where
         K: kube::Resource<DynamicType = ()> + Serialize + Send + Sync,
     {
@@ -145,7 +154,7 @@ impl Cluster {
         let namespace = parsed.namespace.as_ref().unwrap_or(&self.namespace);
         let path = K::url_path(&(), Some(namespace));
         let path = format!("{path}?fieldManager={}", names::FIELD_MANAGER);
-        let object = made(&parsed.key.object_name());
+        let object = build(&parsed.key.object_name());
         let _: IgnoredAny = call(&self.client, Method::POST, &path, JSON, Some(&object)).await?;
         Ok(())
     }
@@ -277,11 +286,12 @@ impl Store for Cluster {
     }
 
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.change(&self.client, at, None, releasing()).await
+        self.change(&self.client, at, None, release_ops()).await
     }
 
     async fn release_after(&self, at: &ClaimAt, last: i64) -> Result<ClaimVersion, StoreError> {
-        self.change(&self.client, at, Some(last), releasing()).await
+        self.change(&self.client, at, Some(last), release_ops())
+            .await
     }
 
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {
@@ -293,11 +303,11 @@ impl Store for Cluster {
     }
 
     fn watch(&self, session: &str) -> BoxStream<'static, Watched> {
-        self.identity.note_session(session);
+        self.identity.record_session(session);
         let claims: Api<SlotClaim> = Api::namespaced(self.client.clone(), &self.namespace);
         let labels = format!("{}={session}", names::SESSION);
         let identity = Arc::clone(&self.identity);
-        let renewing = futures::stream::once(async move { identity.keep_up().await });
+        let renewing = futures::stream::once(async move { identity.keep_refreshed().await });
         futures::stream::select(watch::watch(claims, labels), renewing).boxed()
     }
 
@@ -312,10 +322,10 @@ impl Store for Cluster {
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
-        let looks = wanted
+        let reads = wanted
             .iter()
             .map(|wanted| limits::status(&self.client, &self.namespace, wanted).boxed());
-        futures::future::join_all(looks).await
+        futures::future::join_all(reads).await
     }
 }
 
@@ -331,7 +341,7 @@ impl std::fmt::Debug for Cluster {
 fn with_position(object: Value) -> Result<(ClaimVersion, Option<u32>), StoreError> {
     let queue = claim::ClaimQueueStatus::deserialize(&object["status"]).unwrap_or_default();
     let claim: SlotClaim = serde_json::from_value(object)
-        .map_err(|error| meaning(kube::Error::SerdeError(error), false))?;
+        .map_err(|error| store_error(kube::Error::SerdeError(error), false))?;
     Ok((claim.into(), queue.ahead))
 }
 
@@ -345,7 +355,7 @@ fn renewing(seq: i64, copies: Option<i32>) -> Vec<Value> {
 }
 
 /// Returns the patch operation that releases a claim.
-fn releasing() -> Vec<Value> {
+fn release_ops() -> Vec<Value> {
     vec![json!({"op": "add", "path": "/spec/release", "value": true})]
 }
 
@@ -377,7 +387,7 @@ mod tests {
             async { Ok::<_, tower::BoxError>(Response::new(body)) }
         });
         let store = Cluster::of(Client::new(server, "default"), None);
-        let (_, obstacles) = why::look(&store, &[], Default::default(), Some("c")).await;
+        let (_, obstacles) = why::explain(&store, &[], Default::default(), Some("c")).await;
         obstacles.ahead
     }
 

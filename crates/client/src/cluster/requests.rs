@@ -17,13 +17,13 @@ pub(super) async fn call<B: Serialize, T: DeserializeOwned>(
     body: Option<&B>,
 ) -> Result<T, StoreError> {
     let creates = method == Method::POST;
-    let answer = apiserver::call(client, method, path, content_type, body).await;
-    answer.map_err(|error| meaning(error, creates))
+    let response = apiserver::call(client, method, path, content_type, body).await;
+    response.map_err(|error| store_error(error, creates))
 }
 
 /// Maps a kube error to a [`StoreError`]. `creates` is set if the request was a create.
-pub(super) fn meaning(error: kube::Error, creates: bool) -> StoreError {
-    let pause = match &error {
+pub(super) fn store_error(error: kube::Error, creates: bool) -> StoreError {
+    let delay = match &error {
         kube::Error::Api(status) => apiserver::retry_after(status),
         _ => None,
     };
@@ -37,7 +37,7 @@ pub(super) fn meaning(error: kube::Error, creates: bool) -> StoreError {
         Outcome::Conflict => StoreError::Refused(message),
         Outcome::Busy => StoreError::Busy {
             why: message,
-            pause: pause.unwrap_or_default(),
+            pause: delay.unwrap_or_default(),
         },
         Outcome::Unknown => StoreError::Unknown(message),
     }
@@ -75,7 +75,7 @@ mod tests {
             (504, "Timeout", false, StoreError::Unknown(m())),
         ];
         for (code, reason, creates, expected) in table {
-            assert_eq!(meaning(api(code, reason), creates), expected, "{code}");
+            assert_eq!(store_error(api(code, reason), creates), expected, "{code}");
         }
     }
 }

@@ -19,12 +19,12 @@ use k8s_openapi::jiff;
 use crate::data::locked;
 
 /// Maximum difference between two readings that agree. It allows for slow responses.
-const STEP: Duration = Duration::from_secs(20);
+const TOLERANCE: Duration = Duration::from_secs(20);
 /// After this many conflicting responses the latest is accepted, because any estimate is better
 /// than none.
-const ANSWERS_MAX: u32 = 8;
+const CONFLICTS_MAX: u32 = 8;
 /// How long all responses must agree on a different time before it is accepted.
-const STEP_LASTS: Duration = Duration::from_secs(10);
+const STEP_CONFIRMATION: Duration = Duration::from_secs(10);
 
 /// A shared estimate of the API server's clock.
 ///
@@ -37,16 +37,16 @@ const STEP_LASTS: Duration = Duration::from_secs(10);
 /// # }
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct ServerClock(Arc<Mutex<State>>);
+pub struct ServerClock(Arc<Mutex<ClockState>>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct State {
+struct ClockState {
     /// The accepted estimate.
     reading: Option<Reading>,
     /// A competing estimate, and since when responses have agreed on it.
     other: Option<(Reading, Instant)>,
     /// Number of consecutive responses that disagreed with their predecessor.
-    disputed: u32,
+    conflicts: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,40 +64,44 @@ impl Reading {
 
     /// Merges two readings if they agree within [`TOLERANCE`]. Keeps the later time, because a
     /// response is never early.
-    fn merged(self, news: Self) -> Option<Self> {
-        let expected = self.at(news.at);
-        let apart = Duration::from_micros(expected.abs_diff(news.micros));
-        (apart <= STEP).then_some(if news.micros > expected { news } else { self })
+    fn merged(self, sample: Self) -> Option<Self> {
+        let expected = self.at(sample.at);
+        let apart = Duration::from_micros(expected.abs_diff(sample.micros));
+        (apart <= TOLERANCE).then_some(if sample.micros > expected {
+            sample
+        } else {
+            self
+        })
     }
 }
 
-impl State {
-    fn hear(&mut self, news: Reading) {
-        if let Some(merged) = self.reading.and_then(|it| it.merged(news)) {
-            *self = Self::believing(merged);
+impl ClockState {
+    fn observe(&mut self, sample: Reading) {
+        if let Some(merged) = self.reading.and_then(|it| it.merged(sample)) {
+            *self = Self::accepting(merged);
             return;
         }
         let agreed = self.other.and_then(|(other, since)| {
-            let merged = other.merged(news)?;
+            let merged = other.merged(sample)?;
             Some((merged, since))
         });
-        let lasted = |since| news.at.saturating_duration_since(since) >= STEP_LASTS;
+        let lasted = |since| sample.at.saturating_duration_since(since) >= STEP_CONFIRMATION;
         match agreed {
             Some((other, since)) if self.reading.is_none() || lasted(since) => {
-                *self = Self::believing(other);
+                *self = Self::accepting(other);
             }
             Some(other) => self.other = Some(other),
-            None if self.reading.is_none() && self.disputed >= ANSWERS_MAX => {
-                *self = Self::believing(news);
+            None if self.reading.is_none() && self.conflicts >= CONFLICTS_MAX => {
+                *self = Self::accepting(sample);
             }
             None => {
-                self.other = Some((news, news.at));
-                self.disputed = self.disputed.saturating_add(1);
+                self.other = Some((sample, sample.at));
+                self.conflicts = self.conflicts.saturating_add(1);
             }
         }
     }
 
-    fn believing(reading: Reading) -> Self {
+    fn accepting(reading: Reading) -> Self {
         Self {
             reading: Some(reading),
             ..Self::default()
@@ -109,8 +113,8 @@ impl ServerClock {
     /// Returns microseconds since the Unix epoch, for display; 0 until the first response.
     pub fn micros(&self) -> u64 {
         let state = self.state();
-        let told = state.reading.or(state.other.map(|(other, _)| other));
-        told.map_or(0, |it| it.at(Instant::now()))
+        let best = state.reading.or(state.other.map(|(other, _)| other));
+        best.map_or(0, |it| it.at(Instant::now()))
     }
 
     /// Returns microseconds since the Unix epoch, for tokens; 0 until two consecutive responses
@@ -120,12 +124,12 @@ impl ServerClock {
         self.state().reading.map_or(0, |it| it.at(Instant::now()))
     }
 
-    fn state(&self) -> State {
+    fn state(&self) -> ClockState {
         *locked(&self.0)
     }
 
     /// Records the `Date` header of a response.
-    pub(crate) fn hear(&self, headers: &HeaderMap) {
+    pub(crate) fn observe(&self, headers: &HeaderMap) {
         let text = headers
             .get(http::header::DATE)
             .and_then(|date| date.to_str().ok());
@@ -140,7 +144,7 @@ impl ServerClock {
     #[doc(hidden)]
     pub fn hear_at(&self, micros: u64, at: Instant) -> u64 {
         let mut state = locked(&self.0);
-        state.hear(Reading { micros, at });
+        state.observe(Reading { micros, at });
         state.reading.map_or(0, |it| it.at(at))
     }
 }
@@ -162,14 +166,14 @@ mod tests {
 
     /// Records each sample (seconds since the start, skew in microseconds), and returns the skew of
     /// the final estimate.
-    fn ahead(told: &[(u64, u64)]) -> u64 {
+    fn ahead(samples: &[(u64, u64)]) -> u64 {
         let start = Instant::now();
-        let mut state = State::default();
+        let mut state = ClockState::default();
         let mut last = start;
-        for (seconds, ahead) in told {
+        for (seconds, ahead) in samples {
             last = start + Duration::from_secs(*seconds);
             let micros = NOON + seconds * SECOND + ahead;
-            state.hear(Reading { micros, at: last });
+            state.observe(Reading { micros, at: last });
         }
         let truth = NOON + u64::try_from(last.duration_since(start).as_micros()).unwrap();
         state.reading.unwrap().at(last) - truth
@@ -181,22 +185,22 @@ mod tests {
         assert_eq!(clock.micros(), 0);
         let mut headers = HeaderMap::new();
         headers.insert("date", "Sat, 21 Nov 2026 12:00:00 GMT".parse().unwrap());
-        clock.hear(&headers);
+        clock.observe(&headers);
         assert!(clock.micros() >= NOON && clock.micros() < NOON + 60 * SECOND);
         assert_eq!(clock.agreed_micros(), 0);
-        clock.hear(&headers);
+        clock.observe(&headers);
         assert!(clock.agreed_micros() >= NOON);
     }
 
     #[test]
     fn an_old_answer_does_not_turn_the_reading_back() {
         let start = Instant::now();
-        let mut state = State::default();
-        state.hear(Reading {
+        let mut state = ClockState::default();
+        state.observe(Reading {
             micros: NOON,
             at: start,
         });
-        state.hear(Reading {
+        state.observe(Reading {
             micros: NOON - 3 * SECOND,
             at: start,
         });
@@ -211,16 +215,16 @@ mod tests {
 
     #[test]
     fn two_servers_that_never_agree_still_give_a_time() {
-        let told: Vec<(u64, u64)> = (0..9).map(|at| (0, TWO_HOURS * (at % 2))).collect();
-        assert_eq!(ahead(&told), 0);
+        let samples: Vec<(u64, u64)> = (0..9).map(|at| (0, TWO_HOURS * (at % 2))).collect();
+        assert_eq!(ahead(&samples), 0);
     }
 
     #[test]
     fn one_wrong_server_of_several_is_not_believed() {
-        let told: Vec<(u64, u64)> = (0..60)
+        let samples: Vec<(u64, u64)> = (0..60)
             .map(|at| (at, if at % 3 == 2 { TWO_HOURS } else { 0 }))
             .collect();
-        assert_eq!(ahead(&told), 0);
+        assert_eq!(ahead(&samples), 0);
     }
 
     #[test]

@@ -20,24 +20,24 @@ use sluice_api::SlotClaim;
 /// Server-side timeout of one watch request, in seconds.
 const WATCH_SECONDS: u32 = 240;
 /// A connection that delivers nothing for this long, not even a bookmark, is considered dead.
-const SILENCE_MAX: Duration = Duration::from_secs(270);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(270);
 /// Timeout for a list, and for starting a watch.
-const BEGIN_MAX: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 /// Initial backoff after a failure.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
+const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Maximum backoff after a failure.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// HTTP status code for an expired resource version.
 const GONE: u16 = 410;
 
-type Events = BoxStream<'static, kube::Result<WatchEvent<SlotClaim>>>;
+type WatchStream = BoxStream<'static, kube::Result<WatchEvent<SlotClaim>>>;
 
-struct Watch {
+struct ClaimWatcher {
     claims: Api<SlotClaim>,
     labels: String,
     /// The resource version to resume from. `None` triggers a relist.
     from: Option<String>,
-    events: Option<Events>,
+    events: Option<WatchStream>,
     /// Name and UID of each claim that has been reported and still exists.
     known: BTreeMap<String, String>,
     ready: VecDeque<Watched>,
@@ -46,43 +46,43 @@ struct Watch {
 
 /// Streams all claims with these labels, then every change to them.
 pub(crate) fn watch(claims: Api<SlotClaim>, labels: String) -> BoxStream<'static, Watched> {
-    let watch = Watch {
+    let watch = ClaimWatcher {
         claims,
         labels,
         from: None,
         events: None,
         known: BTreeMap::new(),
         ready: VecDeque::new(),
-        backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+        backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
     };
-    words(watch).boxed()
+    updates(watch).boxed()
 }
 
-fn words(watch: Watch) -> impl Stream<Item = Watched> + Send {
+fn updates(watch: ClaimWatcher) -> impl Stream<Item = Watched> + Send {
     futures::stream::unfold(watch, async |mut watch| {
-        let word = watch.next().await;
-        Some((word, watch))
+        let update = watch.next().await;
+        Some((update, watch))
     })
 }
 
-impl Watch {
+impl ClaimWatcher {
     async fn next(&mut self) -> Watched {
         loop {
-            if let Some(word) = self.ready.pop_front() {
-                return word;
+            if let Some(update) = self.ready.pop_front() {
+                return update;
             }
-            let went = match (&self.from, self.events.as_mut()) {
+            let result = match (&self.from, self.events.as_mut()) {
                 (None, _) => self.list().await,
                 (Some(from), None) => {
                     let from = from.clone();
-                    self.begin(&from).await
+                    self.start(&from).await
                 }
                 (Some(_), Some(events)) => {
-                    let event = timeout(SILENCE_MAX, events.next()).await;
-                    self.take(event.unwrap_or(None))
+                    let event = timeout(IDLE_TIMEOUT, events.next()).await;
+                    self.on_event(event.unwrap_or(None))
                 }
             };
-            if let Err(why) = went {
+            if let Err(why) = result {
                 self.events = None;
                 self.ready.push_back(Watched::Broken(why));
                 tokio::time::sleep(self.backoff.pause(fastrand::f64())).await;
@@ -92,7 +92,7 @@ impl Watch {
 
     async fn list(&mut self) -> Result<(), String> {
         let params = ListParams::default().labels(&self.labels);
-        let listed = timeout(BEGIN_MAX, self.claims.list(&params)).await;
+        let listed = timeout(START_TIMEOUT, self.claims.list(&params)).await;
         let listed = listed.map_err(|_| "the list request timed out".to_owned())?;
         let listed = listed.map_err(|error| error.to_string())?;
         self.from = listed.metadata.resource_version;
@@ -113,28 +113,31 @@ impl Watch {
         Ok(())
     }
 
-    async fn begin(&mut self, from: &str) -> Result<(), String> {
+    async fn start(&mut self, from: &str) -> Result<(), String> {
         let params = WatchParams::default()
             .labels(&self.labels)
             .timeout(WATCH_SECONDS);
-        let begun = timeout(BEGIN_MAX, self.claims.watch(&params, from)).await;
-        match begun.map_err(|_| "the watch request timed out".to_owned())? {
+        let started = timeout(START_TIMEOUT, self.claims.watch(&params, from)).await;
+        match started.map_err(|_| "the watch request timed out".to_owned())? {
             Ok(events) => {
                 self.events = Some(events.boxed());
                 Ok(())
             }
-            Err(error) => Err(self.failed(&error)),
+            Err(error) => Err(self.on_error(&error)),
         }
     }
 
-    fn take(&mut self, event: Option<kube::Result<WatchEvent<SlotClaim>>>) -> Result<(), String> {
+    fn on_event(
+        &mut self,
+        event: Option<kube::Result<WatchEvent<SlotClaim>>>,
+    ) -> Result<(), String> {
         let (claim, gone) = match event {
             // The watch ended or went silent: resume from the same version.
             None => {
                 self.events = None;
                 return Ok(());
             }
-            Some(Err(error)) => return Err(self.failed(&error)),
+            Some(Err(error)) => return Err(self.on_error(&error)),
             Some(Ok(WatchEvent::Error(status))) => {
                 self.from = self.from.take().filter(|_| status.code != GONE);
                 return Err(status.message.clone());
@@ -146,7 +149,7 @@ impl Watch {
             Some(Ok(WatchEvent::Added(claim) | WatchEvent::Modified(claim))) => (claim, false),
             Some(Ok(WatchEvent::Deleted(claim))) => (claim, true),
         };
-        self.backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        self.backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         if let Some(version) = &claim.metadata.resource_version {
             self.from = Some(version.clone());
         }
@@ -161,7 +164,7 @@ impl Watch {
         Ok(())
     }
 
-    fn failed(&mut self, error: &kube::Error) -> String {
+    fn on_error(&mut self, error: &kube::Error) -> String {
         if matches!(error, kube::Error::Api(status) if status.code == GONE) {
             self.from = None;
         }
@@ -201,30 +204,32 @@ mod tests {
         let gone =
             json!({"kind": "Status", "code": 410, "message": "too old", "status": "Failure"});
         let added = json!({"type": "ADDED", "object": claim("c", 6)});
-        let answers = [
+        let responses = [
             list(5, &[claim("a", 1), claim("b", 2)]),
             format!("{added}\n{}\n", json!({"type": "ERROR", "object": gone})),
             list(9, &[claim("b", 2)]),
         ];
-        let asked = AtomicUsize::new(0);
+        let requests = AtomicUsize::new(0);
         let server = tower::service_fn(move |_: Request<Body>| {
-            let answer = answers.get(asked.fetch_add(1, Ordering::Relaxed)).cloned();
+            let response = responses
+                .get(requests.fetch_add(1, Ordering::Relaxed))
+                .cloned();
             async {
                 Ok::<_, tower::BoxError>(Response::new(Body::from(
-                    answer.unwrap_or_default().into_bytes(),
+                    response.unwrap_or_default().into_bytes(),
                 )))
             }
         });
         let client = kube::Client::new(server, "default");
         let reports = watch(Api::default_namespaced(client), String::new()).take(9);
-        let words = reports.map(|word| match word {
+        let updates = reports.map(|update| match update {
             Watched::Version(claim) => claim.name,
             Watched::Gone { name, uid } => format!("{name} gone, {uid}"),
             Watched::Caught => "caught".to_owned(),
             Watched::Broken(why) => why,
         });
         assert_eq!(
-            words.collect::<Vec<_>>().await,
+            updates.collect::<Vec<_>>().await,
             [
                 "a",
                 "b",

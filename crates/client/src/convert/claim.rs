@@ -7,8 +7,8 @@ use sluice_api::claim::{ClaimPhase as ApiPhase, SlotClaimStatus};
 use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
-use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, Span, Wants};
-use sluice_core::{ClaimPhase, ClaimView, Reuse, ReusePurpose, RevokeReason, Terms};
+use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
+use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
 
 /// Converts the fields that are specific to claims.
 pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Name) -> ClaimView {
@@ -33,7 +33,7 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
             .pod_ref
             .as_ref()
             .map(|pod| (pod.uid.as_str().into(), pod.name.as_str().into())),
-        terms: status.lease_duration_seconds.map(|lease| Terms {
+        terms: status.lease_duration_seconds.map(|lease| LeaseTerms {
             lease: seconds(lease),
             lock_delay: status.lock_delay_seconds.map(seconds).unwrap_or_default(),
         }),
@@ -87,13 +87,13 @@ pub fn seconds(seconds: i32) -> Span {
 }
 
 /// Parses and validates the request of a claim in `namespace`.
-pub fn claim_wants(spec: &SlotClaimSpec, namespace: &Name) -> Result<Wants, String> {
+pub fn claim_wants(spec: &SlotClaimSpec, namespace: &Name) -> Result<ParsedRequest, String> {
     Ok(wants_of(spec, claim_mentions(spec, namespace)?))
 }
 
 /// Builds a claim's request from its spec and the result of `claim_mentions`.
-pub fn wants_of(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> Wants {
-    Wants {
+pub fn wants_of(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> ParsedRequest {
+    ParsedRequest {
         mentions,
         ignore_missing: spec.if_missing == ClaimIfMissing::Ignore,
         timeout: spec.timeout_seconds.map(seconds),

@@ -15,20 +15,20 @@ use sluice_core::{
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
     let family = spec.per_worker.map(|per_worker| {
         let overrides = per_worker.overrides.into_iter().map(|(worker, slots)| {
-            let slots = whole("spec.perWorker.overrides", slots)?;
+            let slots = non_negative("spec.perWorker.overrides", slots)?;
             Ok((Name::from(worker), slots))
         });
         Ok::<_, String>(FamilySpec {
             label: per_worker.pod_label.into(),
             overrides: overrides.collect::<Result<_, String>>()?,
-            workers_max: whole("spec.perWorker.maxWorkers", per_worker.max_workers)?,
+            workers_max: non_negative("spec.perWorker.maxWorkers", per_worker.max_workers)?,
             idle: seconds("spec.perWorker.idleSeconds", per_worker.idle_seconds)?,
         })
     });
     let share = spec.max_slots_per_namespace;
-    let share = share.map(|slots| whole("spec.maxSlotsPerNamespace", slots));
+    let share = share.map(|slots| non_negative("spec.maxSlotsPerNamespace", slots));
     Ok(LimitSpec {
-        capacity: whole("spec.slots", spec.slots)?,
+        capacity: non_negative("spec.slots", spec.slots)?,
         mode: mode(spec.mode),
         order: order(
             spec.order,
@@ -72,7 +72,7 @@ fn seconds_if_given(field: &str, value: Option<i32>) -> Result<Option<Span>, Str
 }
 
 pub fn decay(decay: ApiDecay) -> Result<Decay, String> {
-    let slots: u32 = whole("spec.decay.slots", decay.slots)?;
+    let slots: u32 = non_negative("spec.decay.slots", decay.slots)?;
     let period = seconds("spec.decay.perSeconds", decay.per_seconds)?;
     let slots_max = u32::try_from(api::MAX_SLOTS).unwrap_or(u32::MAX);
     let period_max = seconds("spec.decay.perSeconds", api::MAX_SECONDS)?;
@@ -93,12 +93,12 @@ pub fn api_decay(decay: Decay) -> ApiDecay {
     }
 }
 
-fn whole<T: TryFrom<i32>>(field: &str, value: i32) -> Result<T, String> {
+fn non_negative<T: TryFrom<i32>>(field: &str, value: i32) -> Result<T, String> {
     T::try_from(value).map_err(|_| format!("{field} is {value}; it must not be negative"))
 }
 
 fn seconds(field: &str, value: i32) -> Result<Span, String> {
-    whole(field, value).map(Span::seconds)
+    non_negative(field, value).map(Span::seconds)
 }
 
 fn mode(mode: api::Mode) -> Mode {

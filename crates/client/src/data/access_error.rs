@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Maximum number of context names listed in an error.
-const NAMES_TOLD: usize = 10;
+const LISTED_NAMES_MAX: usize = 10;
 
 /// An error loading a kubeconfig.
 ///
@@ -68,11 +68,15 @@ pub enum KubeconfigError {
 }
 
 fn list_contexts(known: &[String]) -> String {
-    let more = match known.len().checked_sub(NAMES_TOLD) {
+    let more = match known.len().checked_sub(LISTED_NAMES_MAX) {
         Some(more) if more > 0 => format!(" and {more} more"),
         _ => String::new(),
     };
-    let names: Vec<&str> = known.iter().take(NAMES_TOLD).map(String::as_str).collect();
+    let names: Vec<&str> = known
+        .iter()
+        .take(LISTED_NAMES_MAX)
+        .map(String::as_str)
+        .collect();
     match names.is_empty() {
         true => "; no contexts are defined".to_owned(),
         false => format!("; available contexts: {}{more}", names.join(", ")),

@@ -13,7 +13,7 @@ use std::fmt;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Belief {
+pub enum LeaseState {
     /// The slots are held.
     Held,
     /// The slots are held, but renewals are failing. Do not start new work.
@@ -58,7 +58,7 @@ impl fmt::Display for Loss {
             Self::Expired => {
                 f.write_str("lease expired: no renewal or read of the claim got a response in time")
             }
-            Self::Revoked(why) => write!(f, "revoked by the controller: {why}"),
+            Self::Revoked(reason) => write!(f, "revoked by the controller: {reason}"),
             Self::Adopted => {
                 f.write_str("the claim was taken over by another acquisition with the same id")
             }

@@ -30,7 +30,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "cluster")]
 pub use access_error::{CredentialsError, KubeconfigError};
 pub(crate) use backoff::Backoff;
-pub use belief::{Belief, Loss};
+pub use belief::{LeaseState, Loss};
 pub(crate) use clock::sleep;
 pub use clock::{Clock, Stamp, SystemClock};
 pub use connect_error::ConnectError;

@@ -56,7 +56,7 @@ pub(crate) struct Plan {
     /// How long the request may wait.
     pub(crate) timeout: Option<Duration>,
     /// Human-readable summary of the request.
-    pub(crate) shown: String,
+    pub(crate) summary: String,
     /// Keys of the limits to create first if they do not exist, and the spec to create them with.
     pub(crate) template: Option<(Vec<String>, Box<ConcurrencyLimitSpec>)>,
     /// Whether the claim may serve other acquisitions of the same kind, and is subject to admission
@@ -104,7 +104,7 @@ impl Draft {
         let only_latest = self.only_latest.as_deref().map(|name| {
             parse_only_latest(name).map_err(|why| invalid(format!("only_latest: {why}")))
         });
-        let shown = shown(&slots, &locks);
+        let summary = summarize(&slots, &locks);
         let template = self.template.map(|template| {
             let keys = slots.iter().map(|entry| entry.limit.clone()).collect();
             (keys, template)
@@ -138,7 +138,7 @@ impl Draft {
             pod: pod.cloned(),
             spec: Box::new(spec),
             timeout: self.timeout,
-            shown,
+            summary,
             template,
         }))
     }
@@ -193,10 +193,10 @@ impl Draft {
 /// Sums duplicate limits and sorts them by key.
 pub(crate) fn merged(mut slots: Vec<(String, u32)>) -> Vec<(String, u32)> {
     slots.sort_by(|one, other| one.0.cmp(&other.0));
-    slots.dedup_by(|again, first| {
-        let same = again.0 == first.0;
+    slots.dedup_by(|duplicate, first| {
+        let same = duplicate.0 == first.0;
         if same {
-            first.1 = first.1.saturating_add(again.1);
+            first.1 = first.1.saturating_add(duplicate.1);
         }
         same
     });
@@ -282,7 +282,7 @@ impl Plan {
     }
 
     /// Returns the plan for an allotment of the rate limit at `index`.
-    pub(crate) fn part(&self, index: usize, slots: u32) -> Self {
+    pub(crate) fn allotment(&self, index: usize, slots: u32) -> Self {
         let mut plan = self.reusable();
         let entry = self.spec.slots.get(index).map(|entry| ClaimSlots {
             slots: i32::try_from(slots).unwrap_or(i32::MAX),
@@ -291,7 +291,7 @@ impl Plan {
         plan.spec.slots = entry.into_iter().collect();
         // An allotment is requested only for a limit that was just read.
         plan.template = None;
-        plan.shown = shown(&plan.spec.slots, &[]);
+        plan.summary = summarize(&plan.spec.slots, &[]);
         plan
     }
 
@@ -379,12 +379,12 @@ fn pool(plan: &Plan) -> String {
         ..
     } = &*plan.spec;
     let pod = pod_ref.as_ref().map(|pod| &pod.uid);
-    let (shown, creates) = (&plan.shown, plan.template.is_some());
-    format!("{shown}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
+    let (summary, creates) = (&plan.summary, plan.template.is_some());
+    format!("{summary}; {holder:?}, {priority:?}, {lease:?}, {if_missing:?}, {pod:?}, {creates}")
 }
 
 /// Formats a request, such as `gpu=2, lock deploy`.
-fn shown(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
+fn summarize(slots: &[ClaimSlots], locks: &[ClaimLock]) -> String {
     let slots = slots.iter().map(slots_text);
     let all = slots.chain(locks.iter().map(lock_text));
     all.reduce(|all, next| all + ", " + &next)

@@ -8,7 +8,7 @@ fn draft() -> Draft {
     }
 }
 
-fn refusal(draft: &Draft) -> String {
+fn rejection(draft: &Draft) -> String {
     match draft.clone().plan() {
         Err(AcquireError::Invalid(why)) => why,
         other => panic!("{other:?}"),
@@ -26,7 +26,7 @@ fn a_plan_says_what_it_asks_for() {
     draft.slots.push(("gpu".to_owned(), 1));
     draft.timeout = Some(Duration::from_millis(1_200));
     let plan = draft.plan().unwrap().unwrap();
-    assert_eq!(plan.shown, "db=1, gpu=3, lock schema:shared");
+    assert_eq!(plan.summary, "db=1, gpu=3, lock schema:shared");
     assert_eq!(plan.spec.timeout_seconds, Some(2));
     let wanted: Vec<String> = plan.wanted().into_iter().map(|it| it.key).collect();
     assert_eq!(wanted, ["db", "gpu", "schema"]);
@@ -37,7 +37,7 @@ fn requests_that_the_server_would_refuse_are_not_sent() {
     let with = |change: fn(&mut Draft)| {
         let mut draft = draft();
         change(&mut draft);
-        refusal(&draft)
+        rejection(&draft)
     };
     assert!(with(|it| it.slots[0].1 = 0).contains("0 slots of limit gpu"));
     assert!(with(|it| it.slots[0].0 = "A b".to_owned()).contains("limit \"A b\""));

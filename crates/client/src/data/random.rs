@@ -11,14 +11,14 @@ const NAME_LETTERS: usize = 20;
 /// The lowercase base32 alphabet.
 const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 /// Delay before retrying `getrandom`.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Returns 128 random bits from the kernel.
 pub fn bits() -> u128 {
     let mut bytes = [0; 16];
     // This fails only during early boot, before the kernel has gathered enough entropy.
     while getrandom::fill(&mut bytes).is_err() {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_DELAY);
     }
     u128::from_ne_bytes(bytes)
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::limits::place;
-use super::requests::row;
-use super::row::Row;
-use super::store::{Embedded, tell};
+use super::limits::ledger_key;
+use super::requests::new_stored_claim;
+use super::row::StoredClaim;
+use super::store::{Embedded, notify_losses};
 use crate::convert::claim_grant;
 use crate::data::Token;
 use crate::store::{
@@ -18,29 +18,29 @@ use sluice_core::{ClaimPhase, LimitKey, LimitKind};
 impl Direct for Embedded {
     fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError> {
         self.shared.with_after(
-            |world| {
-                let mut row = row(world, claim)?;
-                row.holder = Some(holder);
-                let uid = row.view.uid.clone();
-                world.insert(row);
+            |server| {
+                let mut stored = new_stored_claim(server, claim)?;
+                stored.holder = Some(holder);
+                let uid = stored.view.uid.clone();
+                server.insert(stored);
                 Ok(uid)
             },
-            |world, uid| {
+            |server, uid| {
                 let uid = uid?;
-                let row = world.row(&uid);
-                if row.map(Row::phase) == Some(ClaimPhase::Granted) {
+                let stored = server.stored(&uid);
+                if stored.map(StoredClaim::phase) == Some(ClaimPhase::Granted) {
                     return Ok(AtOnce::Granted(DirectId(uid)));
                 }
-                let spec = row.map(|row| row.spec.clone()).unwrap_or_default();
+                let spec = stored.map(|stored| stored.spec.clone()).unwrap_or_default();
                 Ok(AtOnce::Waits(DirectId(uid), spec))
             },
         )
     }
 
     fn tokens(&self, id: &DirectId) -> Vec<Token> {
-        self.shared.with(|world| {
-            let row = world.row(&id.0);
-            let leases = row.map_or(&[][..], Row::leases);
+        self.shared.with(|server| {
+            let stored = server.stored(&id.0);
+            let leases = stored.map_or(&[][..], StoredClaim::leases);
             leases
                 .iter()
                 .map(|lease| Token::from(&claim_grant(lease, 1)))
@@ -50,19 +50,19 @@ impl Direct for Embedded {
 
     fn give_back(&self, id: &DirectId) {
         let mut inner = self.shared.enter();
-        inner.world.give_back(&id.0);
-        inner.world.settle_soon();
-        tell(self.shared.leave(inner));
+        inner.server.release(&id.0);
+        inner.server.flush_soon();
+        notify_losses(self.shared.leave(inner));
     }
 
     fn let_go(&self, id: &DirectId) -> Option<ClaimVersion> {
-        self.shared.with(|world| {
-            world.let_go(&id.0);
-            let row = world.row(&id.0)?;
-            let (read, over) = (row.read(), refused(row));
-            if over {
+        self.shared.with(|server| {
+            server.detach(&id.0);
+            let stored = server.stored(&id.0)?;
+            let (read, rejected) = (stored.read(), is_rejected(stored));
+            if rejected {
                 // No other caller can read this claim.
-                world.discard(&id.0);
+                server.discard(&id.0);
             }
             Some(read)
         })
@@ -70,31 +70,38 @@ impl Direct for Embedded {
 
     fn pace(&self, limit: &str) -> Option<Pace> {
         let inner = self.shared.lock();
-        if !inner.world.has_minutes() {
+        if !inner.server.has_per_minute_limits() {
             return None;
         }
-        inner.world.pace(&place(LimitKind::Limit, limit).ok()?)
+        inner
+            .server
+            .pace(&ledger_key(LimitKind::Limit, limit).ok()?)
     }
 
     fn least_wait(&self, takes: &[Take]) -> Duration {
-        let takes = placed(takes);
-        let wait = self.shared.with(|world| world.least_wait(&takes));
+        let takes = with_keys(takes);
+        let wait = self.shared.with(|server| server.least_wait(&takes));
         Duration::from_millis(wait.0)
     }
 
     fn let_through(&self, takes: &[Take]) -> Duration {
-        let takes = placed(takes);
-        let wait = self.shared.with(|world| world.let_through(&takes));
+        let takes = with_keys(takes);
+        let wait = self.shared.with(|server| server.let_through(&takes));
         Duration::from_millis(wait.0)
     }
 }
 
-fn placed(takes: &[Take]) -> Vec<(LimitKey, Take)> {
-    let placed = |take: &Take| Some((place(LimitKind::Limit, &take.limit).ok()?, take.clone()));
-    takes.iter().filter_map(placed).collect()
+fn with_keys(takes: &[Take]) -> Vec<(LimitKey, Take)> {
+    let with_keys = |take: &Take| {
+        Some((
+            ledger_key(LimitKind::Limit, &take.limit).ok()?,
+            take.clone(),
+        ))
+    };
+    takes.iter().filter_map(with_keys).collect()
 }
 
 /// Returns whether the claim was denied or timed out, and so holds nothing.
-pub(super) fn refused(row: &Row) -> bool {
-    matches!(row.phase(), ClaimPhase::Denied | ClaimPhase::TimedOut)
+pub(super) fn is_rejected(stored: &StoredClaim) -> bool {
+    matches!(stored.phase(), ClaimPhase::Denied | ClaimPhase::TimedOut)
 }

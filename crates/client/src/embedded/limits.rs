@@ -55,7 +55,7 @@ impl Limits {
     /// rounded up to whole seconds.
     pub fn rate(self, key: impl Into<String>, slots: u32, period: Duration) -> Self {
         let decay = Decay {
-            slots: whole(slots),
+            slots: saturating_i32(slots),
             per_seconds: whole_seconds(period),
         };
         let spec = ConcurrencyLimitSpec {
@@ -117,19 +117,19 @@ impl<K: Into<String>> FromIterator<(K, u32)> for Limits {
 /// as the burst, and the rest as an even refill.
 #[doc(hidden)]
 pub fn by_minute(spec: ConcurrencyLimitSpec, most: u32) -> ConcurrencyLimitSpec {
-    let at_once = (most / 10).max(1);
-    let (slots, per_seconds) = match most.saturating_sub(at_once) {
+    let burst = (most / 10).max(1);
+    let (slots, per_seconds) = match most.saturating_sub(burst) {
         // A single slot must refill just after the window, not within it.
         0 => (1, 61),
-        slots if whole(slots) > MAX_SLOTS => (slots / 60, 1),
+        slots if saturating_i32(slots) > MAX_SLOTS => (slots / 60, 1),
         slots => (slots, 60),
     };
     let decay = Decay {
-        slots: whole(slots),
+        slots: saturating_i32(slots),
         per_seconds,
     };
     ConcurrencyLimitSpec {
-        slots: whole(at_once),
+        slots: saturating_i32(burst),
         decay: Some(decay),
         ..spec
     }
@@ -183,7 +183,7 @@ pub enum EmbeddedError {
 }
 
 /// Validates a key and converts it to the ledger's key.
-pub(super) fn place(kind: LimitKind, key: &str) -> Result<LimitKey, EmbeddedError> {
+pub(super) fn ledger_key(kind: LimitKind, key: &str) -> Result<LimitKey, EmbeddedError> {
     let parsed = Key::parse(key).and_then(|parsed| {
         if kind == LimitKind::Lock {
             parsed.check_lock()?;
@@ -214,9 +214,9 @@ pub(super) fn checked(
 }
 
 fn spec(slots: u32) -> ConcurrencyLimitSpec {
-    ConcurrencyLimitSpec::with_slots(whole(slots))
+    ConcurrencyLimitSpec::with_slots(saturating_i32(slots))
 }
 
-fn whole(slots: u32) -> i32 {
+fn saturating_i32(slots: u32) -> i32 {
     i32::try_from(slots).unwrap_or(i32::MAX)
 }

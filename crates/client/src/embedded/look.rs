@@ -1,7 +1,7 @@
 //! Snapshots of embedded limits and locks, including their holders.
 
 use super::store::NAMESPACE;
-use super::world::{World, limit_key};
+use super::world::{EmbeddedServer, limit_key};
 use crate::convert::api_decay;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 use sluice_api::key::QualifiedKey;
@@ -11,7 +11,7 @@ use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
 const HOLDERS_MAX: usize = 100;
 
 /// Returns the state of one limit or lock.
-pub(super) fn status(world: &World, wanted: &Wanted) -> LimitStatus {
+pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> LimitStatus {
     let kind = match wanted.lock {
         true => LimitKind::Lock,
         false => LimitKind::Limit,
@@ -21,14 +21,14 @@ pub(super) fn status(world: &World, wanted: &Wanted) -> LimitStatus {
         return status;
     };
     let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
-    match world.limit(&limit_key(kind, namespace, &key.key.object_name())) {
+    match server.limit(&limit_key(kind, namespace, &key.key.object_name())) {
         None => status.missing = true,
-        Some(limit) => status.found = Some(found(world, kind, limit)),
+        Some(limit) => status.found = Some(found(server, kind, limit)),
     }
     status
 }
 
-fn found(world: &World, kind: LimitKind, limit: &LimitObject) -> Found {
+fn found(server: &EmbeddedServer, kind: LimitKind, limit: &LimitObject) -> Found {
     let mut found = Found {
         slots: match (kind, &limit.spec) {
             (LimitKind::Limit, Parsed::Read(spec)) => i64::try_from(spec.capacity).ok(),
@@ -49,7 +49,9 @@ fn found(world: &World, kind: LimitKind, limit: &LimitObject) -> Found {
             found.coming_back = i64::try_from(level.slots()).unwrap_or(i64::MAX);
         }
         for lease in status.entries().take(HOLDERS_MAX) {
-            let holder = world.row(&lease.uid).map(|row| row.spec.holder.as_str());
+            let holder = server
+                .stored(&lease.uid)
+                .map(|stored| stored.spec.holder.as_str());
             found.holders.push(HeldBy {
                 who: format!("claim {}", lease.name),
                 claim: Some(lease.name.to_string()),

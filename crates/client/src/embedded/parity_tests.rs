@@ -7,19 +7,19 @@ use std::time::{Duration, Instant};
 use super::{Embedded, Limits};
 use crate::Wait as _;
 use crate::client::Client;
-use crate::data::{AcquireError, Belief, Loss, RunError};
+use crate::data::{AcquireError, LeaseState, Loss, RunError};
 use crate::hold::{Event, EventKind};
 
 /// An upper bound on every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn client(slots: u32) -> Client {
     Client::embedded([("gpu", slots)]).unwrap()
 }
 
 /// Asserts that no slot of `gpu` is held, by acquiring and releasing all of them.
-async fn empty(client: &Client, slots: u32) {
-    let all = client.concurrency("gpu").occupy(slots).timeout(PATIENCE);
+async fn assert_all_free(client: &Client, slots: u32) {
+    let all = client.concurrency("gpu").occupy(slots).timeout(TIMEOUT);
     all.acquire().await.unwrap().release().await.unwrap();
 }
 
@@ -28,64 +28,64 @@ async fn a_timeout_counts_from_the_call_even_if_others_of_the_process_wait() {
     let client = client(1);
     let held = client.concurrency("gpu").acquire().await.unwrap();
     let others: Vec<_> = (0..5)
-        .map(|_| tokio::spawn(client.concurrency("gpu").timeout(PATIENCE).acquire()))
+        .map(|_| tokio::spawn(client.concurrency("gpu").timeout(TIMEOUT).acquire()))
         .collect();
     tokio::task::yield_now().await;
-    let begun = Instant::now();
-    let hasty = client.concurrency("gpu").timeout(Duration::from_secs(1));
-    let error = hasty.acquire().await.unwrap_err();
+    let started = Instant::now();
+    let short = client.concurrency("gpu").timeout(Duration::from_secs(1));
+    let error = short.acquire().await.unwrap_err();
     assert!(matches!(error, AcquireError::Timeout { .. }), "{error:?}");
-    assert!(begun.elapsed() < PATIENCE / 3, "{:?}", begun.elapsed());
+    assert!(started.elapsed() < TIMEOUT / 3, "{:?}", started.elapsed());
     held.release().await.unwrap();
     for other in others {
         drop(other.await.unwrap().unwrap());
     }
-    empty(&client, 1).await;
+    assert_all_free(&client, 1).await;
 }
 
 #[tokio::test]
 async fn a_large_request_does_not_hold_up_a_small_one_of_the_same_process() {
     let client = client(3);
     let held = client.concurrency("gpu").acquire().await.unwrap();
-    let large = client.concurrency("gpu").occupy(3).timeout(PATIENCE);
+    let large = client.concurrency("gpu").occupy(3).timeout(TIMEOUT);
     let large = tokio::spawn(large.acquire());
     tokio::task::yield_now().await;
-    let small = client.concurrency("gpu").timeout(PATIENCE);
+    let small = client.concurrency("gpu").timeout(TIMEOUT);
     let small = small.acquire().await.unwrap();
     assert!(!large.is_finished());
     drop((held, small));
     drop(large.await.unwrap().unwrap());
-    empty(&client, 3).await;
+    assert_all_free(&client, 3).await;
 }
 
 #[tokio::test]
 async fn a_rate_limit_take_has_one_event_and_no_release_event() {
-    let told: Arc<Mutex<Vec<Event>>> = Arc::default();
-    let keep = Arc::clone(&told);
+    let events: Arc<Mutex<Vec<Event>>> = Arc::default();
+    let sink = Arc::clone(&events);
     let limits = Limits::new()
         .rate("api", 5, Duration::from_secs(3600))
         .rate("mail", 5, Duration::from_secs(3600))
         .slots("gpu", 1);
     let client = Client::builder()
         .store(Arc::new(Embedded::new(limits).unwrap()))
-        .on_event(move |event| keep.lock().unwrap().push(event.clone()))
+        .on_event(move |event| sink.lock().unwrap().push(event.clone()))
         .connect()
         .await
         .unwrap();
     client.rate_limit(["api", "mail"]).acquire().await.unwrap();
     // Events are ordered, so this release is reported after all events of the take.
-    empty(&client, 1).await;
-    let ended = |told: &[Event]| {
-        let last = told.last().map(|event| &event.kind);
+    assert_all_free(&client, 1).await;
+    let ended = |events: &[Event]| {
+        let last = events.last().map(|event| &event.kind);
         matches!(last, Some(EventKind::Released { follows, .. }) if *follows > 1)
     };
-    let begun = Instant::now();
-    while !ended(&told.lock().unwrap()) {
-        assert!(begun.elapsed() < PATIENCE, "{:?}", told.lock().unwrap());
+    let started = Instant::now();
+    while !ended(&events.lock().unwrap()) {
+        assert!(started.elapsed() < TIMEOUT, "{:?}", events.lock().unwrap());
         tokio::task::yield_now().await;
     }
-    let told = told.lock().unwrap();
-    let takes: Vec<&EventKind> = told
+    let events = events.lock().unwrap();
+    let takes: Vec<&EventKind> = events
         .iter()
         .filter(|event| event.request.contains("api"))
         .map(|event| &event.kind)
@@ -105,26 +105,26 @@ async fn a_body_that_an_outer_timeout_cancels_releases_its_slots() {
     let ended: Result<Result<(), RunError<()>>, _> =
         tokio::time::timeout(Duration::from_millis(100), body).await;
     assert!(ended.is_err());
-    empty(&client, 1).await;
+    assert_all_free(&client, 1).await;
 }
 
 #[tokio::test]
 async fn a_scope_that_an_outer_timeout_cancels_releases_its_slots() {
     let client = client(2);
-    let kept = Mutex::new(None);
+    let escaped = Mutex::new(None);
     let scope = client.scope(async |scope| {
         let slots = scope.concurrency("gpu").acquire().await.unwrap();
-        *kept.lock().unwrap() = Some(slots);
+        *escaped.lock().unwrap() = Some(slots);
         std::mem::forget(scope.concurrency("gpu").acquire().await.unwrap());
         std::future::pending::<()>().await;
     });
     let ended = tokio::time::timeout(Duration::from_millis(200), scope).await;
     assert!(ended.is_err());
-    empty(&client, 2).await;
+    assert_all_free(&client, 2).await;
     // A guard that outlives the scope reports its slots as lost.
-    let kept = kept.lock().unwrap().take().unwrap();
-    assert_eq!(kept.state(), Belief::Lost);
-    assert_eq!(kept.check(), Err(Loss::Closed));
+    let escaped = escaped.lock().unwrap().take().unwrap();
+    assert_eq!(escaped.state(), LeaseState::Lost);
+    assert_eq!(escaped.check(), Err(Loss::Closed));
 }
 
 #[tokio::test]
@@ -140,7 +140,7 @@ async fn a_guard_belongs_to_no_task_and_no_thread() {
     let (seen, slots) = checked.join().unwrap();
     assert_eq!(seen, Some(token));
     slots.release().await.unwrap();
-    empty(&client, 1).await;
+    assert_all_free(&client, 1).await;
 }
 
 #[tokio::test]

@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 
 use super::look::status;
-use super::row::Row;
+use super::row::StoredClaim;
 use super::store::{Embedded, NAMESPACE};
 use super::watch;
-use super::world::{World, limit_key};
+use super::world::{EmbeddedServer, limit_key};
 use crate::convert::{claim_mentions, limit_spec, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
 use crate::store::{ClaimAt, ClaimVersion, Direct, NewClaim, Store, StoreError, Swap, Watched};
@@ -32,14 +32,14 @@ static OWN_NAMESPACE: LazyLock<Name> = LazyLock::new(|| NAMESPACE.into());
 /// The most recently parsed request. Consecutive claims are often identical, and then need no
 /// parsing.
 #[derive(Debug)]
-pub(super) struct LastAsked {
+pub(super) struct ParseCache {
     slots: Vec<ClaimSlots>,
     locks: Vec<ClaimLock>,
     kind: ClaimKind,
     mentions: Arc<[Mention]>,
 }
 
-impl LastAsked {
+impl ParseCache {
     fn new(spec: &SlotClaimSpec, mentions: Arc<[Mention]>) -> Self {
         Self {
             slots: spec.slots.clone(),
@@ -49,7 +49,7 @@ impl LastAsked {
         }
     }
 
-    fn is_of(&self, spec: &SlotClaimSpec) -> bool {
+    fn matches(&self, spec: &SlotClaimSpec) -> bool {
         (&self.slots, &self.locks, self.kind) == (&spec.slots, &spec.locks, spec.kind)
     }
 }
@@ -74,28 +74,31 @@ fn check(spec: &SlotClaimSpec) -> Result<(), StoreError> {
 }
 
 /// Validates a new claim and assigns its UID and arrival time, which determine its queue position.
-pub(super) fn row(world: &mut World, claim: NewClaim) -> Result<Box<Row>, StoreError> {
+pub(super) fn new_stored_claim(
+    server: &mut EmbeddedServer,
+    claim: NewClaim,
+) -> Result<Box<StoredClaim>, StoreError> {
     check(&claim.spec)?;
     let namespace = Name::clone(&OWN_NAMESPACE);
-    let mentions = match &world.asked_last {
-        Some(asked) if asked.is_of(&claim.spec) => Arc::clone(&asked.mentions),
+    let mentions = match &server.parse_cache {
+        Some(cached) if cached.matches(&claim.spec) => Arc::clone(&cached.mentions),
         _ => {
             let mentions = claim_mentions(&claim.spec, &namespace).map_err(StoreError::Invalid)?;
-            world.asked_last = Some(LastAsked::new(&claim.spec, Arc::clone(&mentions)));
+            server.parse_cache = Some(ParseCache::new(&claim.spec, Arc::clone(&mentions)));
             mentions
         }
     };
     let mut wants = wants_of(&claim.spec, mentions);
     // Ticks are whole milliseconds and the wait starts partway through one. Add one so that it
     // never times out early.
-    let patience = wants.timeout.filter(|timeout| *timeout > Span(0));
-    wants.timeout = patience.map(|it| it.plus(Span(1))).or(wants.timeout);
+    let nonzero_timeout = wants.timeout.filter(|timeout| *timeout > Span(0));
+    wants.timeout = nonzero_timeout.map(|it| it.plus(Span(1))).or(wants.timeout);
     // The UID breaks ties between claims that arrive in the same microsecond.
-    let uid = uid_of(world.next_uid());
-    let arrival = world.now().server;
+    let uid = uid_of(server.next_uid());
+    let arrival = server.now().server;
     let name = Name::from(claim.name);
-    let row = Row::new(uid, namespace, name, claim.spec, wants, arrival);
-    Ok(Box::new(row))
+    let stored = StoredClaim::new(uid, namespace, name, claim.spec, wants, arrival);
+    Ok(Box::new(stored))
 }
 
 /// Formats a number as 16 digits, so that UIDs sort numerically.
@@ -115,17 +118,17 @@ fn not_found(name: &str) -> StoreError {
 
 /// Validates a renewal: the sequence number must increase by at most [`MAX_SEQ_STEP`], and the
 /// claim must still be active.
-fn check_renewal(row: &Row, seq: i64) -> Result<(), StoreError> {
-    let refused = |why: &str| Err(StoreError::Refused(why.to_owned()));
-    let last = row.spec.renew.seq;
+fn check_renewal(stored: &StoredClaim, seq: i64) -> Result<(), StoreError> {
+    let reject = |why: &str| Err(StoreError::Refused(why.to_owned()));
+    let last = stored.spec.renew.seq;
     if seq <= last || seq > last.saturating_add(MAX_SEQ_STEP) {
-        return refused("renew.seq must increase, by at most 1,000");
+        return reject("renew.seq must increase, by at most 1,000");
     }
-    if row.spec.release {
-        return refused("the claim has been released");
+    if stored.spec.release {
+        return reject("the claim has been released");
     }
-    if row.phase().is_final() {
-        return refused("the claim is in a final phase");
+    if stored.phase().is_final() {
+        return reject("the claim is in a final phase");
     }
     Ok(())
 }
@@ -135,20 +138,24 @@ impl Embedded {
     fn update(
         &self,
         at: &ClaimAt,
-        check: impl FnOnce(&Row) -> Result<(), StoreError>,
-        change: impl FnOnce(&mut Row),
+        check: impl FnOnce(&StoredClaim) -> Result<(), StoreError>,
+        change: impl FnOnce(&mut StoredClaim),
     ) -> Result<ClaimVersion, StoreError> {
-        self.shared.with(|world| {
-            let row = world.named(&at.name).ok_or_else(|| not_found(&at.name))?;
-            if row.view.uid.as_str() != at.uid || row.spec.session != at.session {
+        self.shared.with(|server| {
+            let stored = server
+                .claim_by_name(&at.name)
+                .ok_or_else(|| not_found(&at.name))?;
+            if stored.view.uid.as_str() != at.uid || stored.spec.session != at.session {
                 let why = "the claim's uid or session does not match";
                 return Err(StoreError::Refused(why.to_owned()));
             }
-            check(row)?;
-            let uid = row.view.uid.clone();
-            world.write(&uid, change);
-            let row = world.row(&uid);
-            row.map(Row::read).ok_or_else(|| not_found(&at.name))
+            check(stored)?;
+            let uid = stored.view.uid.clone();
+            server.write(&uid, change);
+            let stored = server.stored(&uid);
+            stored
+                .map(StoredClaim::read)
+                .ok_or_else(|| not_found(&at.name))
         })
     }
 
@@ -160,7 +167,7 @@ impl Embedded {
             return Err(StoreError::NotFound(format!("namespace {namespace}")));
         }
         let at = limit_key(kind, namespace, &parsed.key.object_name());
-        if self.shared.with(|world| world.create_limit(at, spec)) {
+        if self.shared.with(|server| server.create_limit(at, spec)) {
             Ok(())
         } else {
             Err(StoreError::Exists(key.to_owned()))
@@ -180,18 +187,18 @@ impl Store for Embedded {
 
     async fn create(&self, claim: &NewClaim) -> Result<ClaimVersion, StoreError> {
         self.shared.with_after(
-            |world| {
-                if world.named(&claim.name).is_some() {
+            |server| {
+                if server.claim_by_name(&claim.name).is_some() {
                     return Err(StoreError::Exists(format!("claim {}", claim.name)));
                 }
-                let row = row(world, claim.clone())?;
-                let (uid, created) = (row.view.uid.clone(), row.read());
-                world.insert(row);
+                let stored = new_stored_claim(server, claim.clone())?;
+                let (uid, created) = (stored.view.uid.clone(), stored.read());
+                server.insert(stored);
                 Ok((uid, created))
             },
-            |world, made| {
-                let (uid, created) = made?;
-                Ok(world.row(&uid).map_or(created, Row::read))
+            |server, inserted| {
+                let (uid, created) = inserted?;
+                Ok(server.stored(&uid).map_or(created, StoredClaim::read))
             },
         )
     }
@@ -204,16 +211,16 @@ impl Store for Embedded {
         &self,
         name: &str,
     ) -> Result<Option<(ClaimVersion, Option<u32>)>, StoreError> {
-        Ok(self.shared.with(|world| {
-            let row = world.named(name)?;
-            let mut claim = row.read();
+        Ok(self.shared.with(|server| {
+            let new_stored_claim = server.claim_by_name(name)?;
+            let mut claim = new_stored_claim.read();
             if claim.status.reason.is_empty()
-                && let Some(told) = world.why_it_waits(row)
+                && let Some(waiting) = server.pending_status(new_stored_claim)
             {
-                claim.status.reason = told.reason.into_owned();
-                claim.status.message = told.message;
+                claim.status.reason = waiting.reason.into_owned();
+                claim.status.message = waiting.message;
             }
-            Some((claim, world.ahead(row)))
+            Some((claim, server.ahead(new_stored_claim)))
         }))
     }
 
@@ -223,40 +230,40 @@ impl Store for Embedded {
         seq: i64,
         _copies: Option<i32>,
     ) -> Result<ClaimVersion, StoreError> {
-        let check = |row: &Row| check_renewal(row, seq);
-        self.update(at, check, |row| row.spec.renew.seq = seq)
+        let check = |stored: &StoredClaim| check_renewal(stored, seq);
+        self.update(at, check, |stored| stored.spec.renew.seq = seq)
     }
 
     async fn adopt(&self, swap: &Swap) -> Result<ClaimVersion, StoreError> {
-        let check = |row: &Row| {
-            check_renewal(row, swap.new_seq)?;
-            match row.read().version == swap.version {
+        let check = |stored: &StoredClaim| {
+            check_renewal(stored, swap.new_seq)?;
+            match stored.read().version == swap.version {
                 true => Ok(()),
                 false => Err(StoreError::Refused(
                     "the claim has been modified".to_owned(),
                 )),
             }
         };
-        self.update(&swap.at, check, |row| {
-            row.spec.renew.seq = swap.new_seq;
-            row.spec.session.clone_from(&swap.session);
+        self.update(&swap.at, check, |stored| {
+            stored.spec.renew.seq = swap.new_seq;
+            stored.spec.session.clone_from(&swap.session);
         })
     }
 
     async fn release(&self, at: &ClaimAt) -> Result<ClaimVersion, StoreError> {
-        self.update(at, |_| Ok(()), |row| row.spec.release = true)
+        self.update(at, |_| Ok(()), |stored| stored.spec.release = true)
     }
 
     async fn delete(&self, name: &str, uid: &str) -> Result<(), StoreError> {
-        self.shared.with(|world| {
-            let row = world.named(name).ok_or_else(|| not_found(name))?;
-            if row.view.uid.as_str() != uid {
+        self.shared.with(|server| {
+            let stored = server.claim_by_name(name).ok_or_else(|| not_found(name))?;
+            if stored.view.uid.as_str() != uid {
                 return Err(StoreError::Refused(
                     "the claim's uid does not match".to_owned(),
                 ));
             }
-            let uid = row.view.uid.clone();
-            world.delete(&uid);
+            let uid = stored.view.uid.clone();
+            server.delete(&uid);
             Ok(())
         })
     }
@@ -277,7 +284,7 @@ impl Store for Embedded {
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
         self.shared
-            .with(|world| wanted.iter().map(|wanted| status(world, wanted)).collect())
+            .with(|server| wanted.iter().map(|wanted| status(server, wanted)).collect())
     }
 
     fn look_pause(&self) -> Duration {

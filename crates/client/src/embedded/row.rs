@@ -10,13 +10,13 @@ use crate::convert::{claim_grant, claim_view};
 use crate::store::{ClaimVersion, Holder};
 use sluice_api::claim::{ClaimPhase as ApiPhase, LAST_ATTEMPT, SlotClaimSpec, SlotClaimStatus};
 use sluice_core::{
-    Ask, Attempt, ClaimAction, ClaimPhase, ClaimView, Gates, GrantedLease, Micros, Name, Progress,
-    RequestText, RequestView, Span, Uid, Version, Wants, server,
+    Ask, Attempt, ClaimAction, ClaimPhase, ClaimView, Gates, GrantedLease, Micros, Name,
+    ParsedRequest, Progress, RequestText, RequestView, Span, Uid, Version, server,
 };
 
 /// A claim, with the state that an API server would store.
 #[derive(Debug)]
-pub(super) struct Row {
+pub(super) struct StoredClaim {
     pub(super) view: RequestView,
     pub(super) spec: Box<SlotClaimSpec>,
     pub(super) reason: String,
@@ -35,14 +35,14 @@ static TEXT: LazyLock<Arc<RequestText>> = LazyLock::new(Default::default);
 static LABELS: LazyLock<Arc<BTreeMap<Name, Name>>> = LazyLock::new(Default::default);
 static FINALIZERS: LazyLock<Arc<[Name]>> = LazyLock::new(|| Arc::new([]));
 
-impl Row {
+impl StoredClaim {
     /// Creates a pending claim.
     pub(super) fn new(
         uid: Uid,
         namespace: Name,
         name: Name,
         spec: Box<SlotClaimSpec>,
-        wants: Wants,
+        wants: ParsedRequest,
         arrival: Micros,
     ) -> Self {
         let claim = ClaimView {
@@ -93,7 +93,7 @@ impl Row {
     }
 
     /// Propagates spec changes to the ledger's view.
-    pub(super) fn reflect(&mut self) {
+    pub(super) fn sync_view(&mut self) {
         let Some(claim) = &mut self.view.claim else {
             return;
         };
@@ -160,7 +160,7 @@ impl Row {
             ClaimPhase::Released => ApiPhase::Released,
         };
         let terms = self.view.claim.as_ref().and_then(|claim| claim.terms);
-        let ends = terms.and_then(|terms| Some(self.granted_at?.after(terms.lease)));
+        let expires_at = terms.and_then(|terms| Some(self.granted_at?.after(terms.lease)));
         SlotClaimStatus {
             phase,
             attempt: match self.view.attempt {
@@ -181,7 +181,7 @@ impl Row {
             lease_duration_seconds: terms.map(|terms| whole_seconds(terms.lease)),
             lock_delay_seconds: terms.map(|terms| whole_seconds(terms.lock_delay)),
             granted_at: self.granted_at.map(time),
-            expires_at: ends.map(time),
+            expires_at: expires_at.map(time),
         }
     }
 }

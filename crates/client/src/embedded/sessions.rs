@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use super::row::Row;
+use super::row::StoredClaim;
 
 /// The watched sessions.
 #[derive(Debug, Default)]
@@ -34,12 +34,12 @@ impl Sessions {
     }
 
     /// Records that a claim was changed or deleted.
-    pub(super) fn note(&mut self, row: &Row) {
-        if row.holder.is_none()
-            && let Some(session) = self.0.get_mut(&row.spec.session)
+    pub(super) fn record_change(&mut self, stored: &StoredClaim) {
+        if stored.holder.is_none()
+            && let Some(session) = self.0.get_mut(&stored.spec.session)
         {
-            let name = row.view.name.to_string();
-            session.changed.insert(name, row.view.uid.to_string());
+            let name = stored.view.name.to_string();
+            session.changed.insert(name, stored.view.uid.to_string());
             session.wake.notify_one();
         }
     }

@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::limits::{EmbeddedError, Limits, checked, place};
-use super::world::{Losses, World};
+use super::limits::{EmbeddedError, Limits, checked, ledger_key};
+use super::world::{EmbeddedServer, Losses};
 use crate::convert::{limit_spec, lock_spec};
 use crate::data::locked;
 use sluice_api::limit::ConcurrencyLimitSpec;
@@ -38,20 +38,20 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// # }
 /// ```
 pub struct Embedded {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<EmbeddedShared>,
 }
 
 /// State shared by callers, the timer thread and watches.
-pub(super) struct Shared {
-    inner: Mutex<Inner>,
+pub(super) struct EmbeddedShared {
+    inner: Mutex<EmbeddedState>,
     wake: Condvar,
     started: Instant,
     started_at: Duration,
 }
 
 /// The server and the timer thread's state.
-pub(super) struct Inner {
-    pub(super) world: World,
+pub(super) struct EmbeddedState {
+    pub(super) server: EmbeddedServer,
     /// When the timer thread will wake unless it is notified.
     sleeps_until: Tick,
     closed: bool,
@@ -62,9 +62,9 @@ impl Embedded {
     pub fn new(limits: impl Into<Limits>) -> Result<Self, EmbeddedError> {
         let limits = limits.into();
         let started_at = SystemTime::now().duration_since(UNIX_EPOCH);
-        let shared = Shared {
-            inner: Mutex::new(Inner {
-                world: World::new(Now::default()),
+        let shared = EmbeddedShared {
+            inner: Mutex::new(EmbeddedState {
+                server: EmbeddedServer::new(Now::default()),
                 sleeps_until: Tick(0),
                 closed: false,
             }),
@@ -74,24 +74,24 @@ impl Embedded {
         };
         let now = shared.now();
         let mut inner = locked(&shared.inner);
-        inner.world.advance(now);
+        inner.server.advance(now);
         for (key, spec) in limits.limits {
-            let at = place(LimitKind::Limit, &key)?;
+            let at = ledger_key(LimitKind::Limit, &key)?;
             let spec = checked(LimitKind::Limit, &key, limit_spec(spec))?;
-            inner.world.create_limit(at, spec);
+            inner.server.create_limit(at, spec);
         }
         for (key, spec) in limits.locks {
-            let at = place(LimitKind::Lock, &key)?;
+            let at = ledger_key(LimitKind::Lock, &key)?;
             let spec = checked(LimitKind::Lock, &key, lock_spec(spec))?;
-            inner.world.create_limit(at, spec);
+            inner.server.create_limit(at, spec);
         }
-        inner.world.settle();
+        inner.server.flush();
         drop(inner);
         let shared = Arc::new(shared);
-        let of_thread = Arc::downgrade(&shared);
+        let weak = Arc::downgrade(&shared);
         std::thread::Builder::new()
             .name("sluice-embedded".to_owned())
-            .spawn(move || keep_time(&of_thread))?;
+            .spawn(move || run_timers(&weak))?;
         Ok(Self { shared })
     }
 
@@ -113,22 +113,22 @@ impl Embedded {
     /// any other.
     #[doc(hidden)]
     pub fn set_most(&self, key: &str, most: Option<u32>) -> Result<(), EmbeddedError> {
-        let at = place(LimitKind::Limit, key)?;
-        self.shared.with(|world| world.set_most(at, most));
+        let at = ledger_key(LimitKind::Limit, key)?;
+        self.shared.with(|server| server.set_most(at, most));
         Ok(())
     }
 
     fn change(&self, key: &str, change: impl FnOnce(&mut LimitSpec)) -> Result<(), EmbeddedError> {
-        let at = place(LimitKind::Limit, key)?;
-        self.shared.with(|world| {
-            let spec = world.limit(&at).and_then(|limit| limit.spec.read());
+        let at = ledger_key(LimitKind::Limit, key)?;
+        self.shared.with(|server| {
+            let spec = server.limit(&at).and_then(|limit| limit.spec.read());
             let Some(mut spec) = spec.cloned() else {
                 return Err(EmbeddedError::Missing {
                     key: key.to_owned(),
                 });
             };
             change(&mut spec);
-            world.edit_limit(&at, spec);
+            server.edit_limit(&at, spec);
             Ok(())
         })
     }
@@ -147,8 +147,8 @@ impl fmt::Debug for Embedded {
     }
 }
 
-impl Shared {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
+impl EmbeddedShared {
+    pub(super) fn lock(&self) -> MutexGuard<'_, EmbeddedState> {
         locked(&self.inner)
     }
 
@@ -163,42 +163,42 @@ impl Shared {
 
     /// Runs `work` on the server, applies the ledger's effects, and notifies holders that lost
     /// their slots.
-    pub(super) fn with<T>(&self, work: impl FnOnce(&mut World) -> T) -> T {
-        let settled = |world: &mut World| {
-            if world.is_put_off() {
-                world.settle();
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut EmbeddedServer) -> T) -> T {
+        let flush_and_run = |server: &mut EmbeddedServer| {
+            if server.has_deferred() {
+                server.flush();
             }
-            work(world)
+            work(server)
         };
-        self.with_after(settled, |_, done| done)
+        self.with_after(flush_and_run, |_, done| done)
     }
 
     /// Like [`Self::with`], but then runs `after` to read the ledger's decision.
     pub(super) fn with_after<T, U>(
         &self,
-        work: impl FnOnce(&mut World) -> T,
-        after: impl FnOnce(&mut World, T) -> U,
+        work: impl FnOnce(&mut EmbeddedServer) -> T,
+        after: impl FnOnce(&mut EmbeddedServer, T) -> U,
     ) -> U {
         let mut inner = self.enter();
-        let done = work(&mut inner.world);
-        inner.world.settle();
-        let done = after(&mut inner.world, done);
-        tell(self.leave(inner));
+        let done = work(&mut inner.server);
+        inner.server.flush();
+        let done = after(&mut inner.server, done);
+        notify_losses(self.leave(inner));
         done
     }
 
     /// Locks the server and advances its clock to the current time.
-    pub(super) fn enter(&self) -> MutexGuard<'_, Inner> {
+    pub(super) fn enter(&self) -> MutexGuard<'_, EmbeddedState> {
         let mut inner = self.lock();
         let now = self.now();
-        inner.world.advance(now);
+        inner.server.advance(now);
         inner
     }
 
     /// Unlocks the server, waking the timer thread if the next deadline has moved earlier.
-    pub(super) fn leave(&self, mut inner: MutexGuard<'_, Inner>) -> Losses {
-        let losses = inner.world.take_losses();
-        let deadline = inner.world.deadline();
+    pub(super) fn leave(&self, mut inner: MutexGuard<'_, EmbeddedState>) -> Losses {
+        let losses = inner.server.take_losses();
+        let deadline = inner.server.deadline();
         if deadline.is_some_and(|at| at < inner.sleeps_until) {
             inner.sleeps_until = Tick(0);
             self.wake.notify_one();
@@ -208,27 +208,27 @@ impl Shared {
 }
 
 /// Notifies holders that lost their slots. The server must be unlocked.
-pub(super) fn tell(losses: Losses) {
+pub(super) fn notify_losses(losses: Losses) {
     for (holder, loss) in losses {
         holder.lost(loss);
     }
 }
 
 /// The timer thread: runs the server at its deadlines until the store is dropped.
-fn keep_time(shared: &Weak<Shared>) {
+fn run_timers(shared: &Weak<EmbeddedShared>) {
     while let Some(shared) = shared.upgrade() {
         let mut inner = shared.lock();
         if inner.closed {
             return;
         }
         let now = shared.now();
-        let due = inner.world.deadline();
+        let due = inner.server.deadline();
         if due.is_some_and(|at| at <= now.tick) {
-            inner.world.advance(now);
-            inner.world.tick();
-            let losses = inner.world.take_losses();
+            inner.server.advance(now);
+            inner.server.tick();
+            let losses = inner.server.take_losses();
             drop(inner);
-            tell(losses);
+            notify_losses(losses);
             continue;
         }
         let left = due.map(|at| Duration::from_millis(at.0.saturating_sub(now.tick.0)));

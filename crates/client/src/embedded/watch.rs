@@ -6,15 +6,15 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
-use super::at_once::refused;
-use super::store::Shared;
+use super::at_once::is_rejected;
+use super::store::EmbeddedShared;
 use crate::store::Watched;
 use sluice_core::Uid;
 
 /// Streams all future changes to this session's claims.
-pub(super) fn of(shared: &Arc<Shared>, session: &str) -> BoxStream<'static, Watched> {
-    let wake = shared.with(|world| world.sessions.open(session));
-    let watch = Watch {
+pub(super) fn of(shared: &Arc<EmbeddedShared>, session: &str) -> BoxStream<'static, Watched> {
+    let wake = shared.with(|server| server.sessions.open(session));
+    let watch = SessionWatch {
         shared: Arc::clone(shared),
         session: session.to_owned(),
         ready: VecDeque::from([Watched::Caught]),
@@ -25,7 +25,7 @@ pub(super) fn of(shared: &Arc<Shared>, session: &str) -> BoxStream<'static, Watc
                 return Some((watched, (watch, wake)));
             }
             let notified = wake.notified();
-            watch.look();
+            watch.collect_changes();
             if watch.ready.is_empty() {
                 notified.await;
             }
@@ -35,36 +35,36 @@ pub(super) fn of(shared: &Arc<Shared>, session: &str) -> BoxStream<'static, Watc
 }
 
 /// A watch and its undelivered events.
-struct Watch {
-    shared: Arc<Shared>,
+struct SessionWatch {
+    shared: Arc<EmbeddedShared>,
     session: String,
     ready: VecDeque<Watched>,
 }
 
-impl Watch {
-    fn look(&mut self) {
+impl SessionWatch {
+    fn collect_changes(&mut self) {
         let (session, ready) = (&self.session, &mut self.ready);
-        self.shared.with(|world| {
-            for (name, uid) in world.sessions.take(session) {
-                let row = world.row(&Uid::from(uid.as_str()));
-                let Some(row) = row.filter(|row| row.spec.session == *session) else {
+        self.shared.with(|server| {
+            for (name, uid) in server.sessions.take(session) {
+                let stored = server.stored(&Uid::from(uid.as_str()));
+                let Some(stored) = stored.filter(|stored| stored.spec.session == *session) else {
                     ready.push_back(Watched::Gone { name, uid });
                     continue;
                 };
-                let over = refused(row).then(|| row.view.uid.clone());
-                ready.push_back(Watched::Version(Box::new(row.read())));
-                if let Some(uid) = over {
+                let rejected = is_rejected(stored).then(|| stored.view.uid.clone());
+                ready.push_back(Watched::Version(Box::new(stored.read())));
+                if let Some(uid) = rejected {
                     // The client has observed the final phase. A deletion event would mask it.
-                    world.discard(&uid);
+                    server.discard(&uid);
                 }
             }
         });
     }
 }
 
-impl Drop for Watch {
+impl Drop for SessionWatch {
     fn drop(&mut self) {
         self.shared
-            .with(|world| world.sessions.close(&self.session));
+            .with(|server| server.sessions.close(&self.session));
     }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Engine, name_lock};
-use crate::data::{Belief, Loss};
+use crate::data::{LeaseState, Loss};
 use crate::hold::{Hold, Intent};
 
 /// How long to wait for tasks that detach from their claims, which requires no request.
-const LEFT_WITHIN: Duration = Duration::from_millis(500);
+const DETACH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The result of closing a client, returned by [`Client::close`](crate::Client::close).
 ///
@@ -69,19 +69,19 @@ impl Engine {
         within: Duration,
         release_idle: impl FnOnce() + Send + 'static,
     ) -> DrainReport {
-        let (report, reported) = std::sync::mpsc::sync_channel(1);
+        let (report, receiver) = std::sync::mpsc::sync_channel(1);
         let drained = drained(Arc::clone(self), within, release_idle);
         self.handle.spawn(async move {
             let _ = report.send(drained.await);
         });
-        let patience = within.saturating_add(Duration::from_secs(1));
-        reported.recv_timeout(patience).unwrap_or_default()
+        let timeout = within.saturating_add(Duration::from_secs(1));
+        receiver.recv_timeout(timeout).unwrap_or_default()
     }
 
     /// Releases the slots of all live guards, which then report [`Loss::Closed`].
-    pub(crate) fn give_back_all(&self) {
+    pub(crate) fn release_all(&self) {
         let holds: Vec<Arc<Hold>> = self.inner().tasks.values().cloned().collect();
-        let guards = holds.iter().filter(|hold| !hold.is_kept());
+        let guards = holds.iter().filter(|hold| !hold.is_pooled());
         for hold in guards.filter(|hold| hold.intent() == Intent::Keep) {
             hold.lose_and_release(Loss::Closed);
         }
@@ -97,7 +97,7 @@ async fn drained(
     let mut changed = engine.changed.subscribe();
     // A pooled claim is not itself an acquisition.
     let count = |tasks: &HashMap<u64, Arc<Hold>>| {
-        let acquisitions = tasks.values().filter(|hold| !hold.is_kept());
+        let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
         acquisitions.count()
     };
     let before = {
@@ -131,20 +131,20 @@ async fn drained(
     let mut left = Vec::new();
     let mut leave = |task, hold: &Hold| left.push((task, hold.name().to_owned()));
     for (task, hold) in tasks {
-        if hold.is_kept() && hold.is_in_use() {
+        if hold.is_pooled() && hold.is_in_use() {
             // The claim's fate follows that of the guard using it.
             leave(task, &hold);
             continue;
         }
-        let belief = hold.belief();
-        if belief == Some(Belief::Lost) {
-            hold.intend(Intent::Detach);
+        let state = hold.lease_state();
+        if state == Some(LeaseState::Lost) {
+            hold.set_intent(Intent::Detach);
             leave(task, &hold);
-        } else if hold.intent() == Intent::Keep && belief.is_some() {
+        } else if hold.intent() == Intent::Keep && state.is_some() {
             report.held.push(hold.name().to_owned());
-            engine.leave_alone(&hold.uid());
+            engine.mark_untouchable(&hold.uid());
             hold.lose(Loss::Closed);
-            hold.intend(Intent::Detach);
+            hold.set_intent(Intent::Detach);
             leave(task, &hold);
         } else {
             report.unreleased.push(hold.name().to_owned());
@@ -159,10 +159,10 @@ async fn drained(
                     return;
                 }
             }
-            name_lock::freed(name).await;
+            name_lock::wait_until_free(name).await;
         }
     };
-    let _ = tokio::time::timeout(LEFT_WITHIN, ended).await;
+    let _ = tokio::time::timeout(DETACH_TIMEOUT, ended).await;
     report.held.sort_unstable();
     report.unreleased.sort_unstable();
     report

@@ -42,21 +42,21 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
 use crate::data::{AcquireError, Clock, LimitStatus, Obstacles, SeededBug, Stamp, Wanted, locked};
-use crate::hold::{Events, Hold, Listener};
+use crate::hold::{EventSink, Hold, Listener};
 use crate::store::Store;
 
 use admission::Admission;
 pub(crate) use admission::Permit;
 pub use closing::DrainReport;
 pub use name_lock::LockedName;
-pub(crate) use name_lock::{NUMBERS_MAX, NameLock, Names};
+pub(crate) use name_lock::{NUMBERS_MAX, NameLock, NameLocks};
 use news::BoundedSet;
-pub(crate) use news::ClaimNews;
-use record::Record;
-use registry::Named;
-pub(crate) use registry::{Counted, Registration};
+pub(crate) use news::ClaimUpdate;
+use record::IdleClaimsFile;
+use registry::RegistryEntry;
+pub(crate) use registry::{Registration, TaskCountGuard};
 use single_flight::SingleFlight;
-pub(crate) use thread::{Thread, does_io};
+pub(crate) use thread::{Thread, is_io_thread};
 
 /// The maximum number of concurrent acquisitions of one client. Most of them wait in the process, without a claim.
 const ACQUISITIONS_MAX: usize = 1_000_000;
@@ -80,18 +80,18 @@ pub(crate) struct Settings {
 pub(crate) struct Engine {
     store: Arc<dyn Store>,
     clock: Arc<dyn Clock>,
-    events: Arc<Events>,
+    events: Arc<EventSink>,
     session: String,
     /// ID of the process that created the engine.
     process: u32,
     handle: Handle,
     /// Whether the claim watch has been started.
-    pub(crate) watches: AtomicBool,
-    pub(crate) watch_works: AtomicBool,
+    pub(crate) watch_started: AtomicBool,
+    pub(crate) watch_healthy: AtomicBool,
     last_task: AtomicU64,
     /// Suffix for the name of the next claim in an in-process store.
-    last_direct: AtomicU64,
-    inner: Mutex<Inner>,
+    last_in_process: AtomicU64,
+    inner: Mutex<EngineState>,
     seeded_bug: Option<SeededBug>,
     /// Bounds the pending claims on each limit.
     pub(crate) admission: Admission,
@@ -100,14 +100,14 @@ pub(crate) struct Engine {
     /// The reads of rate limits in flight.
     limit_reads: SingleFlight<String, LimitStatus>,
     /// Locks on claim names, so that no two processes of a pod use the same one.
-    pub(crate) claim_names: Names,
+    pub(crate) claim_names: NameLocks,
     /// Whether the one-time scan for claims left by a previous process in this container has
     /// started.
-    pub(crate) looked_for_left_behind: AtomicBool,
+    pub(crate) restart_reaper_started: AtomicBool,
     /// Lists this process's idle claims for other processes on this host.
-    pub(crate) record: Record,
+    pub(crate) idle_claims: IdleClaimsFile,
     /// Whether a task is scanning for claims left by dead processes.
-    pub(crate) looks_for_ended: AtomicBool,
+    pub(crate) dead_reaper_running: AtomicBool,
     /// Incremented whenever a task, a name or an orphan search is removed.
     changed: watch::Sender<u64>,
     closed: watch::Sender<bool>,
@@ -115,57 +115,57 @@ pub(crate) struct Engine {
 }
 
 #[derive(Default)]
-struct Inner {
+struct EngineState {
     tasks: HashMap<u64, Arc<Hold>>,
-    names: HashMap<String, Named>,
+    names: HashMap<String, RegistryEntry>,
     orphans: HashSet<String>,
     /// UIDs of finished claims.
     done: BoundedSet,
     /// UIDs of claims that this client must not modify. Separate from `done`, whose many entries
     /// would evict them.
-    left_alone: BoundedSet,
+    untouchable: BoundedSet,
     /// Names of claims that may exist because a create got no response before its acquisition
     /// finished.
-    unanswered: BoundedSet,
+    in_doubt: BoundedSet,
     known_limits: HashSet<String>,
 }
 
 impl Engine {
     pub(crate) fn start(thread: Thread, settings: Settings) -> io::Result<Arc<Self>> {
         let session = place::new_session();
-        let record = Record::new(settings.store.address().as_deref(), &session);
+        let idle_claims = IdleClaimsFile::new(settings.store.address().as_deref(), &session);
         Ok(Arc::new(Self {
             store: settings.store,
             clock: settings.clock,
-            events: Arc::new(Events::start(settings.listener)?),
+            events: Arc::new(EventSink::start(settings.listener)?),
             session,
-            record,
-            looks_for_ended: AtomicBool::new(false),
+            idle_claims,
+            dead_reaper_running: AtomicBool::new(false),
             process: std::process::id(),
             handle: thread.handle,
-            watches: AtomicBool::new(false),
-            watch_works: AtomicBool::new(false),
+            watch_started: AtomicBool::new(false),
+            watch_healthy: AtomicBool::new(false),
             last_task: AtomicU64::new(0),
-            last_direct: AtomicU64::new(0),
-            inner: Mutex::new(Inner {
+            last_in_process: AtomicU64::new(0),
+            inner: Mutex::new(EngineState {
                 done: BoundedSet::new(REMEMBERED_MAX),
-                left_alone: BoundedSet::new(REMEMBERED_MAX),
-                unanswered: BoundedSet::new(REMEMBERED_MAX),
-                ..Inner::default()
+                untouchable: BoundedSet::new(REMEMBERED_MAX),
+                in_doubt: BoundedSet::new(REMEMBERED_MAX),
+                ..EngineState::default()
             }),
             seeded_bug: settings.seeded_bug,
             admission: Admission::default(),
             diagnoses: SingleFlight::default(),
             limit_reads: SingleFlight::default(),
-            claim_names: Names::default(),
-            looked_for_left_behind: AtomicBool::new(false),
+            claim_names: NameLocks::default(),
+            restart_reaper_started: AtomicBool::new(false),
             changed: watch::Sender::new(0),
             closed: watch::Sender::new(false),
             _stop: thread.stop,
         }))
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, EngineState> {
         locked(&self.inner)
     }
 
@@ -181,25 +181,25 @@ impl Engine {
 
     /// Returns a name for a new claim in an in-process store. It only has to be unique within this
     /// process, so a counter avoids a system call for randomness.
-    pub(crate) fn direct_name(&self) -> Arc<str> {
-        let number = self.last_direct.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn in_process_name(&self) -> Arc<str> {
+        let number = self.last_in_process.fetch_add(1, Ordering::Relaxed);
         format!("claim-{}-{number}", self.session).into()
     }
 
-    pub(crate) fn note_change(&self) {
+    pub(crate) fn notify_change(&self) {
         // A task that subscribes after this check reads the new state anyway.
         if self.changed.receiver_count() == 0 {
             return;
         }
         self.changed
-            .send_modify(|count| *count = count.wrapping_add(1));
+            .send_modify(|generation| *generation = generation.wrapping_add(1));
     }
 
     pub(crate) fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }
 
-    pub(crate) fn events(&self) -> &Arc<Events> {
+    pub(crate) fn events(&self) -> &Arc<EventSink> {
         &self.events
     }
 
@@ -233,7 +233,10 @@ impl Engine {
     /// Runs a store request on the I/O thread, whose runtime drives the store's connections, so the
     /// caller needs no runtime. Returns `None` if the thread has stopped, the request panicked, or
     /// this is a forked child.
-    pub(crate) async fn ask<T, F>(&self, request: impl FnOnce(Arc<dyn Store>) -> F) -> Option<T>
+    pub(crate) async fn call_store<T, F>(
+        &self,
+        request: impl FnOnce(Arc<dyn Store>) -> F,
+    ) -> Option<T>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
@@ -250,7 +253,7 @@ impl Engine {
         let read = || {
             let (engine, key) = (Arc::clone(self), key.to_owned());
             async move {
-                let read = engine.ask(move |store| async move {
+                let read = engine.call_store(move |store| async move {
                     let wanted = [Wanted { lock: false, key }];
                     let read = tokio::time::timeout(within, store.limit_statuses(&wanted));
                     read.await.ok()?.pop()
@@ -265,7 +268,7 @@ impl Engine {
     }
 
     /// Sleeps using the I/O thread's timer, so the caller needs no runtime.
-    pub(crate) async fn pause(&self, time: Duration) {
+    pub(crate) async fn sleep(&self, time: Duration) {
         // Return early if the timer task panics or the thread stops.
         let timer = self
             .handle
@@ -274,13 +277,13 @@ impl Engine {
     }
 
     /// Removes an acquisition that has no [`TaskCountGuard`] from the task count.
-    pub(crate) fn uncount(&self, task: u64) {
+    pub(crate) fn untrack_task(&self, task: u64) {
         self.inner().tasks.remove(&task);
-        self.note_change();
+        self.notify_change();
     }
 
     /// Adds an acquisition to the task count and returns its ID.
-    pub(crate) fn count(&self, hold: &Arc<Hold>) -> Result<u64, AcquireError> {
+    pub(crate) fn track_task(&self, hold: &Arc<Hold>) -> Result<u64, AcquireError> {
         let task = self.last_task.fetch_add(1, Ordering::Relaxed);
         let mut inner = self.inner();
         // Check under the lock, so that a concurrent drain cannot miss a new acquisition.

@@ -21,7 +21,7 @@ use crate::data::locked;
 /// Maximum number of identical concurrent requests from one container.
 pub(crate) const NUMBERS_MAX: u32 = 1_000;
 /// Poll interval while waiting for a name to become free.
-const FREED_PAUSE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Socket address prefix for claim name locks.
 #[cfg(target_os = "linux")]
 const PREFIX: &str = "sluice/claim/";
@@ -31,7 +31,7 @@ const GUARD_PREFIX: &str = "sluice/guard/";
 
 /// The name locks held by one client.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct NameLocks {
     taken: Arc<Mutex<BTreeMap<String, NameHeld>>>,
 }
 
@@ -42,18 +42,18 @@ pub(crate) struct NameLock {
     taken: Arc<Mutex<BTreeMap<String, NameHeld>>>,
 }
 
-impl Names {
+impl NameLocks {
     /// Locks a name. Returns `None` if a live process in this pod holds it.
     pub(crate) fn take(&self, name: &str) -> Option<NameLock> {
-        let held = held(name)?;
+        let handle = held(name)?;
         let name = name.to_owned();
-        locked(&self.taken).insert(name.clone(), held);
+        locked(&self.taken).insert(name.clone(), handle);
         let taken = Arc::clone(&self.taken);
         Some(NameLock { name, taken })
     }
 
     /// Locks the first free name among `name-0`, `name-1` and so on.
-    pub(crate) fn numbered(&self, name: &str) -> Option<NameLock> {
+    pub(crate) fn take_numbered(&self, name: &str) -> Option<NameLock> {
         (0..NUMBERS_MAX).find_map(|number| self.take(&format!("{name}-{number}")))
     }
 
@@ -91,9 +91,9 @@ impl Drop for NameLock {
 
 /// Waits until no process in this pod holds the name. A child spawned by another thread inherits
 /// our sockets for a few milliseconds, until it calls `exec`.
-pub(crate) async fn freed(name: &str) {
+pub(crate) async fn wait_until_free(name: &str) {
     while is_taken(name) {
-        tokio::time::sleep(FREED_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -202,10 +202,10 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     async fn soon_free(name: &str) {
-        timeout(PATIENCE, freed(name)).await.unwrap();
+        timeout(TIMEOUT, wait_until_free(name)).await.unwrap();
     }
 
     fn unused(what: &str) -> String {
@@ -214,26 +214,26 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_has_one_owner_and_the_next_request_gets_another_number() {
-        let (name, names) = (unused("one"), Names::default());
-        let first = names.numbered(&name).unwrap();
-        let second = names.numbered(&name).unwrap();
+        let (name, names) = (unused("one"), NameLocks::default());
+        let first = names.take_numbered(&name).unwrap();
+        let second = names.take_numbered(&name).unwrap();
         assert_eq!(first.as_str(), format!("{name}-0"));
         assert_eq!(second.as_str(), format!("{name}-1"));
-        assert!(Names::default().take(first.as_str()).is_none());
+        assert!(NameLocks::default().take(first.as_str()).is_none());
         drop(first);
         soon_free(&format!("{name}-0")).await;
-        let third = names.numbered(&name).unwrap();
+        let third = names.take_numbered(&name).unwrap();
         assert_eq!(third.as_str(), format!("{name}-0"));
         drop(second);
     }
 
     #[tokio::test]
     async fn a_forked_child_lets_go_of_its_copies() {
-        let (name, copies) = (unused("fork"), Names::default());
+        let (name, copies) = (unused("fork"), NameLocks::default());
         let copy = copies.take(&name).unwrap();
         copies.abandon();
         soon_free(&name).await;
-        let own = Names::default();
+        let own = NameLocks::default();
         let next = own.take(&name).unwrap();
         drop(copy);
         assert!(own.take(&name).is_none());
@@ -243,7 +243,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_released_name_becomes_free_while_other_programs_are_started() {
-        let (name, names) = (unused("started"), Names::default());
+        let (name, names) = (unused("started"), NameLocks::default());
         let starts = std::thread::spawn(|| {
             for _ in 0..50 {
                 std::process::Command::new("true").status().unwrap();
@@ -251,7 +251,7 @@ mod tests {
         });
         while !starts.is_finished() {
             let taken = names.take(&name).unwrap();
-            tokio::time::sleep(FREED_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             drop(taken);
             soon_free(&name).await;
         }
@@ -261,27 +261,27 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_guardian_that_outlives_its_sluice_run_is_detected() {
-        let (name, names) = (unused("guard"), Names::default());
-        let former = names.take(&name).unwrap();
-        assert!(!former.is_guarded());
+        let (name, names) = (unused("guard"), NameLocks::default());
+        let previous = names.take(&name).unwrap();
+        assert!(!previous.is_guarded());
         let guardian = LockedName::by(&name);
-        drop(former);
+        drop(previous);
         soon_free(&name).await;
         let next = names.take(&name).unwrap();
         assert!(next.is_guarded());
         drop(guardian);
         let ended = async {
             while next.is_guarded() {
-                tokio::time::sleep(FREED_PAUSE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(PATIENCE, ended).await.unwrap();
+        timeout(TIMEOUT, ended).await.unwrap();
     }
 
     #[cfg(target_os = "linux")]
     #[test]
     fn the_longest_name_of_a_claim_fits() {
         let name = format!("pod-{}-{}", "f".repeat(24), NUMBERS_MAX);
-        assert!(Names::default().take(&name).is_some());
+        assert!(NameLocks::default().take(&name).is_some());
     }
 }

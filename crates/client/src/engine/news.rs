@@ -8,40 +8,40 @@ use crate::store::ClaimVersion;
 
 /// The latest update for a claim.
 #[derive(Clone, Debug)]
-pub(crate) enum ClaimNews {
+pub(crate) enum ClaimUpdate {
     /// The watch delivered this version.
     Version(Arc<ClaimVersion>),
     /// The claim may have been deleted, or the watch may have missed a change, so the task must
     /// read it.
-    Look,
+    NeedsRead,
 }
 
 /// A set of at most `capacity` strings, with FIFO eviction.
 #[derive(Debug, Default)]
 pub(crate) struct BoundedSet {
-    most: usize,
+    capacity: usize,
     order: VecDeque<String>,
     all: HashSet<String>,
 }
 
 impl BoundedSet {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            most,
+            capacity,
             ..Self::default()
         }
     }
 
-    pub(crate) fn contains(&self, text: &str) -> bool {
-        self.all.contains(text)
+    pub(crate) fn contains(&self, value: &str) -> bool {
+        self.all.contains(value)
     }
 
-    pub(crate) fn insert(&mut self, text: &str) {
-        if text.is_empty() || !self.all.insert(text.to_owned()) {
+    pub(crate) fn insert(&mut self, value: &str) {
+        if value.is_empty() || !self.all.insert(value.to_owned()) {
             return;
         }
-        self.order.push_back(text.to_owned());
-        if self.order.len() > self.most
+        self.order.push_back(value.to_owned());
+        if self.order.len() > self.capacity
             && let Some(oldest) = self.order.pop_front()
         {
             self.all.remove(&oldest);
@@ -56,8 +56,8 @@ mod tests {
     #[test]
     fn a_full_set_forgets_its_oldest_text() {
         let mut few = BoundedSet::new(2);
-        for text in ["a", "b", "a", "c", ""] {
-            few.insert(text);
+        for value in ["a", "b", "a", "c", ""] {
+            few.insert(value);
         }
         assert!(!few.contains("a") && few.contains("b") && few.contains("c"));
         assert!(!few.contains(""));

@@ -10,12 +10,12 @@ use sha2::{Digest as _, Sha256};
 use crate::data::random;
 
 /// Length of the machine hash and of the network hash.
-const LETTERS: usize = 8;
+const HASH_LENGTH: usize = 8;
 
 /// Generates a session name for this process.
 pub(crate) fn new_session() -> String {
     let random = random::name("");
-    match here() {
+    match local_host_id() {
         Some((machine, network)) => format!("{random}-{machine}-{network}"),
         None => random,
     }
@@ -26,14 +26,16 @@ pub(crate) fn new_session() -> String {
 ///
 /// It does if both share a network namespace, or if the machine has rebooted since. Sessions
 /// without a host ID are assumed to be local.
-pub(crate) fn names_prove(former: &str, own: &str) -> bool {
-    match (place(former), place(own)) {
-        (Some((former, from)), Some((machine, network))) => former != machine || from == network,
+pub(crate) fn lock_proves_exit(previous: &str, own: &str) -> bool {
+    match (parse_host_id(previous), parse_host_id(own)) {
+        (Some((previous, from)), Some((machine, network))) => {
+            previous != machine || from == network
+        }
         _ => true,
     }
 }
 
-fn place(session: &str) -> Option<(&str, &str)> {
+fn parse_host_id(session: &str) -> Option<(&str, &str)> {
     let (rest, network) = session.rsplit_once('-')?;
     let (_, machine) = rest.rsplit_once('-')?;
     Some((machine, network))
@@ -41,17 +43,17 @@ fn place(session: &str) -> Option<(&str, &str)> {
 
 /// Returns hashes of the boot ID and the network namespace, or `None` on platforms without network
 /// namespaces.
-fn here() -> Option<(String, String)> {
+fn local_host_id() -> Option<(String, String)> {
     let boot = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
     let network = std::fs::read_link("/proc/self/ns/net").ok()?;
     let network = network.into_os_string().into_encoded_bytes();
-    Some((short(&boot), short(&network)))
+    Some((short_hash(&boot), short_hash(&network)))
 }
 
-fn short(text: &[u8]) -> String {
+fn short_hash(text: &[u8]) -> String {
     let hash: [u8; 32] = Sha256::digest(text).into();
     let first = hash.first_chunk().copied().unwrap_or_default();
-    random::letters(u128::from_le_bytes(first), LETTERS)
+    random::letters(u128::from_le_bytes(first), HASH_LENGTH)
 }
 
 #[cfg(test)]
@@ -61,20 +63,23 @@ mod tests {
     #[test]
     fn a_free_name_proves_nothing_about_another_network() {
         let own = "own-mmmmmmmm-nnnnnnnn";
-        assert!(names_prove("former-mmmmmmmm-nnnnnnnn", own));
-        assert!(!names_prove("former-mmmmmmmm-oooooooo", own));
+        assert!(lock_proves_exit("former-mmmmmmmm-nnnnnnnn", own));
+        assert!(!lock_proves_exit("former-mmmmmmmm-oooooooo", own));
         assert!(
-            names_prove("former-llllllll-oooooooo", own),
+            lock_proves_exit("former-llllllll-oooooooo", own),
             "the machine was rebooted"
         );
-        assert!(names_prove("former", own), "a session from an older client");
+        assert!(
+            lock_proves_exit("former", own),
+            "a session from an older client"
+        );
     }
 
     #[test]
     fn sessions_of_one_process_differ_and_have_its_place() {
         let (one, other) = (new_session(), new_session());
         assert_ne!(one, other);
-        assert_eq!(place(&one), place(&other));
+        assert_eq!(parse_host_id(&one), parse_host_id(&other));
         assert!(one.len() <= sluice_api::claim::MAX_SESSION_LENGTH);
     }
 }

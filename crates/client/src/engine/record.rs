@@ -31,21 +31,21 @@ const BYTES_MAX: u64 = CLAIMS_MAX * LINE_BYTES as u64;
 /// Marks a line whose claim must not be released.
 const NOT_IDLE: &str = "#";
 /// Length of the hash of the server and namespace in a file name.
-const PLACE_LETTERS: usize = 12;
+const ADDRESS_HASH_LENGTH: usize = 12;
 
 /// The idle-claims file of one session.
 #[derive(Debug)]
-pub(crate) struct Record {
+pub(crate) struct IdleClaimsFile {
     /// `None` for an in-process store.
     path: Option<PathBuf>,
     /// The owning process. A forked child inherits this value, but the claims remain its parent's.
     process: u32,
     is_abandoned: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<FileState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FileState {
     /// The locked file. It exists only while it has claims, because processes often exit without dropping their client.
     file: Option<File>,
     /// The claims by UID.
@@ -62,7 +62,7 @@ struct Line {
 }
 
 /// The idle claims of a process that has exited.
-pub(crate) struct Ended {
+pub(crate) struct DeadSession {
     pub(crate) session: String,
     /// UID and name of each claim.
     pub(crate) claims: Vec<(String, String)>,
@@ -71,7 +71,7 @@ pub(crate) struct Ended {
     path: PathBuf,
 }
 
-impl Record {
+impl IdleClaimsFile {
     /// Creates the handle for a session whose claims are stored at `address`. The file is created
     /// lazily.
     pub(crate) fn new(address: Option<&str>, session: &str) -> Self {
@@ -90,7 +90,7 @@ impl Record {
     }
 
     /// Returns the file's path and state, unless this process must not write it.
-    fn open(&self) -> Option<(&Path, MutexGuard<'_, State>)> {
+    fn open(&self) -> Option<(&Path, MutexGuard<'_, FileState>)> {
         let path = self.path.as_deref()?;
         let is_own =
             self.process == std::process::id() && !self.is_abandoned.load(Ordering::Acquire);
@@ -165,7 +165,7 @@ impl Record {
     }
 }
 
-impl Drop for Record {
+impl Drop for IdleClaimsFile {
     fn drop(&mut self) {
         if let Some((path, mut state)) = self.open() {
             state.delete(path);
@@ -173,7 +173,7 @@ impl Drop for Record {
     }
 }
 
-impl State {
+impl FileState {
     /// Deletes the file if the write fails, because it might list a claim as idle that is in use.
     fn write(&mut self, path: &Path, text: &str, offset: u64) {
         let written = self.file.as_ref().map(|file| write_at(file, text, offset));
@@ -211,15 +211,15 @@ fn create(path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.open(&hidden)?;
-    let shown = file.lock().and_then(|()| fs::rename(&hidden, path));
-    if shown.is_err() {
+    let published = file.lock().and_then(|()| fs::rename(&hidden, path));
+    if published.is_err() {
         let _ = fs::remove_file(&hidden);
     }
-    shown.map(|()| file)
+    published.map(|()| file)
 }
 
 /// Returns the sessions for `address` whose processes, run by this user on this host, have exited.
-pub(crate) fn ended(address: &str) -> Vec<Ended> {
+pub(crate) fn dead_sessions(address: &str) -> Vec<DeadSession> {
     let prefix = prefix(address);
     let Ok(entries) = fs::read_dir(directory()) else {
         return Vec::new();
@@ -231,7 +231,7 @@ pub(crate) fn ended(address: &str) -> Vec<Ended> {
     found.collect()
 }
 
-fn read(path: PathBuf, session: &str) -> Option<Ended> {
+fn read(path: PathBuf, session: &str) -> Option<DeadSession> {
     if !is_own(&path) {
         return None;
     }
@@ -246,7 +246,7 @@ fn read(path: PathBuf, session: &str) -> Option<Ended> {
     let idle = whole.lines().filter(|line| !line.starts_with(NOT_IDLE));
     let claims = idle.filter_map(|line| line.split_once(' '));
     let claims = claims.map(|(uid, name)| (uid.to_owned(), name.to_owned()));
-    Some(Ended {
+    Some(DeadSession {
         session: session.to_owned(),
         claims: claims.collect(),
         _file: file,
@@ -254,9 +254,9 @@ fn read(path: PathBuf, session: &str) -> Option<Ended> {
     })
 }
 
-impl Ended {
+impl DeadSession {
     /// Deletes the file, once all its claims have been released.
-    pub(crate) fn forget(self) {
+    pub(crate) fn delete(self) {
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -289,8 +289,8 @@ fn directory() -> PathBuf {
 fn prefix(address: &str) -> String {
     let hash: [u8; 32] = Sha256::digest(address).into();
     let first = hash.first_chunk().copied().unwrap_or_default();
-    let place = random::letters(u128::from_le_bytes(first), PLACE_LETTERS);
-    format!("sluice-{place}-")
+    let address_hash = random::letters(u128::from_le_bytes(first), ADDRESS_HASH_LENGTH);
+    format!("sluice-{address_hash}-")
 }
 
 #[cfg(test)]
@@ -300,21 +300,21 @@ mod tests {
     use super::*;
 
     fn all(address: &str) -> Vec<(String, Vec<(String, String)>)> {
-        let ended = ended(address).into_iter();
-        ended
+        let dead_sessions = dead_sessions(address).into_iter();
+        dead_sessions
             .map(|it| (it.session.clone(), it.claims.clone()))
             .collect()
     }
 
     /// Returns what a reader finds after the process was killed.
-    fn after_kill(record: &Record, address: &str) -> Vec<(String, Vec<(String, String)>)> {
+    fn after_kill(record: &IdleClaimsFile, address: &str) -> Vec<(String, Vec<(String, String)>)> {
         record.abandon();
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
             // A child spawned by another test briefly inherits the file descriptor.
-            let shown = all(address);
-            if !shown.is_empty() || Instant::now() > deadline {
-                return shown;
+            let sessions = all(address);
+            if !sessions.is_empty() || Instant::now() > deadline {
+                return sessions;
             }
         }
     }
@@ -322,7 +322,7 @@ mod tests {
     #[test]
     fn a_claim_is_idle_only_while_no_acquisition_uses_it() {
         let address = random::name("https://test/");
-        let record = Record::new(Some(&address), "s");
+        let record = IdleClaimsFile::new(Some(&address), "s");
         for uid in ["removed", "used", "shared", "returned"] {
             record.add(uid, "claim");
             record.begin_use(uid);
@@ -340,22 +340,27 @@ mod tests {
         record.end_use("used");
         drop(record);
         assert_eq!(all(&address), expected, "a forked child changes nothing");
-        ended(&address).into_iter().for_each(Ended::forget);
+        dead_sessions(&address)
+            .into_iter()
+            .for_each(DeadSession::delete);
     }
 
     #[test]
     fn claims_are_shown_only_after_the_end_of_their_process() {
         let address = random::name("https://test/");
-        let record = Record::new(Some(&address), "s");
+        let record = IdleClaimsFile::new(Some(&address), "s");
         record.add("u1", "claim-u1");
         record.add("u2", "claim-u2");
         record.remove("u1");
         assert_eq!(all(&address), [], "the process is still alive");
-        let kept = vec![("u2".to_owned(), "claim-u2".to_owned())];
-        assert_eq!(after_kill(&record, &address), [("s".to_owned(), kept)]);
+        let idle_claims = vec![("u2".to_owned(), "claim-u2".to_owned())];
+        assert_eq!(
+            after_kill(&record, &address),
+            [("s".to_owned(), idle_claims)]
+        );
         assert_eq!(all("https://other"), []);
-        for left in ended(&address) {
-            left.forget();
+        for left in dead_sessions(&address) {
+            left.delete();
         }
         assert_eq!(all(&address), []);
     }
@@ -363,7 +368,7 @@ mod tests {
     #[test]
     fn an_orderly_end_leaves_no_file() {
         let address = random::name("https://test/");
-        let record = Record::new(Some(&address), "s");
+        let record = IdleClaimsFile::new(Some(&address), "s");
         record.add("u1", "claim-u1");
         drop(record);
         assert_eq!(all(&address), []);
@@ -374,8 +379,8 @@ mod tests {
         let address = random::name("https://test/");
         let path = directory().join(format!("{}s", prefix(&address)));
         fs::write(&path, "u1 claim-1\nu2 cla").unwrap();
-        let kept = vec![("u1".to_owned(), "claim-1".to_owned())];
-        assert_eq!(all(&address), [("s".to_owned(), kept)]);
+        let idle_claims = vec![("u1".to_owned(), "claim-1".to_owned())];
+        assert_eq!(all(&address), [("s".to_owned(), idle_claims)]);
         fs::remove_file(path).unwrap();
     }
 }

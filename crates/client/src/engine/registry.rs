@@ -6,17 +6,17 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Engine;
-use super::news::ClaimNews;
+use super::news::ClaimUpdate;
 use crate::data::{Plan, ReleaseError};
 use crate::hold::{Hold, Intent, Successor};
 
 /// The task that owns a claim name.
-pub(super) struct Named {
+pub(super) struct RegistryEntry {
     pub(super) task: u64,
     pub(super) hold: Arc<Hold>,
     /// The task's request; `None` for a resumed claim.
     pub(super) plan: Option<Arc<Plan>>,
-    pub(super) news: Arc<watch::Sender<Option<ClaimNews>>>,
+    pub(super) updates: Arc<watch::Sender<Option<ClaimUpdate>>>,
 }
 
 /// A task's ownership of a claim name, which is freed on drop.
@@ -24,29 +24,29 @@ pub(crate) struct Registration {
     engine: Arc<Engine>,
     task: u64,
     name: String,
-    pub(crate) news: watch::Receiver<Option<ClaimNews>>,
+    pub(crate) updates: watch::Receiver<Option<ClaimUpdate>>,
 }
 
 /// Keeps a task in the engine's task count until dropped.
-pub(crate) struct Counted {
+pub(crate) struct TaskCountGuard {
     engine: Arc<Engine>,
     task: u64,
-    stays: bool,
+    disarmed: bool,
 }
 
-impl Counted {
+impl TaskCountGuard {
     pub(crate) fn new(engine: &Arc<Engine>, task: u64) -> Self {
         Self {
             engine: Arc::clone(engine),
             task,
-            stays: false,
+            disarmed: false,
         }
     }
 
     /// Disarms the guard. The task stays counted until [`Engine::untrack_task`] is called with the
     /// returned ID.
-    pub(crate) fn stay(mut self) -> u64 {
-        self.stays = true;
+    pub(crate) fn disarm(mut self) -> u64 {
+        self.disarmed = true;
         self.task
     }
 
@@ -70,54 +70,54 @@ impl Counted {
         hold: &Arc<Hold>,
         plan: Option<&Arc<Plan>>,
     ) -> Result<(Registration, Option<String>), String> {
-        let mut former = None;
+        let mut previous = None;
         // Held until the name is ours: the previous task yields its claim only while a successor is
         // waiting.
-        let mut _waits = None;
+        let mut _successor = None;
         let mut changed = self.engine.changed.subscribe();
         loop {
             let other = {
                 let mut inner = self.engine.inner();
                 match inner.names.get(name) {
                     None => {
-                        let (news, seen) = watch::channel(None);
-                        let named = Named {
+                        let (updates, receiver) = watch::channel(None);
+                        let entry = RegistryEntry {
                             task: self.task,
                             hold: Arc::clone(hold),
                             plan: plan.cloned(),
-                            news: Arc::new(news),
+                            updates: Arc::new(updates),
                         };
-                        inner.names.insert(name.to_owned(), named);
+                        inner.names.insert(name.to_owned(), entry);
                         let registration = Registration {
                             engine: Arc::clone(&self.engine),
                             task: self.task,
                             name: name.to_owned(),
-                            news: seen,
+                            updates: receiver,
                         };
-                        return Ok((registration, former));
+                        return Ok((registration, previous));
                     }
-                    Some(named) => {
-                        if let (Some(plan), Some(other)) = (plan, &named.plan)
+                    Some(entry) => {
+                        if let (Some(plan), Some(other)) = (plan, &entry.plan)
                             && let Some(difference) = plan.difference(&other.spec, "")
                         {
                             return Err(difference);
                         }
-                        if plan.is_none() && named.hold.intent() == Intent::Keep {
+                        if plan.is_none() && entry.hold.intent() == Intent::Keep {
                             return Err("it has already been resumed".to_owned());
                         }
-                        Arc::clone(&named.hold)
+                        Arc::clone(&entry.hold)
                     }
                 }
             };
-            let successor = Successor::of(&other);
-            successor.former_left().await;
-            _waits = Some(successor);
+            let successor = Successor::new(&other);
+            successor.wait_for_predecessor().await;
+            _successor = Some(successor);
             // If the other acquisition itself took over the claim, an even earlier holder may still
             // be using it.
-            let former_may_believe = other.lease(|lease, now| lease.former_may_believe(now));
+            let predecessor_may_hold = other.lease(|lease, now| lease.predecessor_may_hold(now));
             let uid = other.uid();
-            if !uid.is_empty() && former_may_believe != Some(true) {
-                former = Some(uid);
+            if !uid.is_empty() && predecessor_may_hold != Some(true) {
+                previous = Some(uid);
             }
             if changed.changed().await.is_err() {
                 // Unreachable: the engine owns the sender, and `self` keeps the engine alive.
@@ -130,28 +130,28 @@ impl Counted {
 impl Drop for Registration {
     fn drop(&mut self) {
         let mut inner = self.engine.inner();
-        let own = inner.names.get(&self.name).map(|named| named.task);
+        let own = inner.names.get(&self.name).map(|entry| entry.task);
         if own == Some(self.task) {
             inner.names.remove(&self.name);
         }
         drop(inner);
-        self.engine.note_change();
+        self.engine.notify_change();
     }
 }
 
-impl Drop for Counted {
+impl Drop for TaskCountGuard {
     fn drop(&mut self) {
-        if self.stays {
+        if self.disarmed {
             return;
         }
         let hold = self.engine.inner().tasks.remove(&self.task);
         // Wake anyone waiting on the task, in case it panicked.
         if let Some(hold) = hold {
-            hold.end(Err(ReleaseError::Unavailable {
+            hold.finish(Err(ReleaseError::Unavailable {
                 claim: hold.name().to_owned(),
                 detail: "the claim's task stopped unexpectedly".to_owned(),
             }));
         }
-        self.engine.note_change();
+        self.engine.notify_change();
     }
 }

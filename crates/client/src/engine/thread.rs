@@ -17,17 +17,17 @@ use tokio::sync::oneshot;
 use crate::data::locked;
 
 thread_local! {
-    static DOES_IO: Cell<bool> = const { Cell::new(false) };
+    static IS_IO_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Marks the current thread as an I/O thread.
-fn note_io_thread() {
-    DOES_IO.set(true);
+fn mark_io_thread() {
+    IS_IO_THREAD.set(true);
 }
 
 /// Returns whether the current thread is a client's I/O thread, which must not block.
-pub(crate) fn does_io() -> bool {
-    DOES_IO.get()
+pub(crate) fn is_io_thread() -> bool {
+    IS_IO_THREAD.get()
 }
 
 /// A handle to an I/O thread and its runtime.
@@ -39,20 +39,20 @@ pub(crate) struct Thread {
 /// The shared thread and the ID of the process that started it. A forked child must start a new
 /// one.
 #[cfg(feature = "cluster")]
-static LASTING: Mutex<Option<(u32, Thread)>> = Mutex::new(None);
+static SHARED: Mutex<Option<(u32, Thread)>> = Mutex::new(None);
 
 impl Thread {
     /// Returns the shared thread that never stops, starting it if necessary.
     #[cfg(feature = "cluster")]
-    pub(crate) fn lasting() -> io::Result<Self> {
+    pub(crate) fn shared() -> io::Result<Self> {
         let process = std::process::id();
-        let mut lasting = locked(&LASTING);
-        let handle = match &*lasting {
+        let mut shared = locked(&SHARED);
+        let handle = match &*shared {
             Some((of, thread)) if *of == process => thread.handle.clone(),
             _ => {
                 let thread = Self::start()?;
                 let handle = thread.handle.clone();
-                *lasting = Some((process, thread));
+                *shared = Some((process, thread));
                 handle
             }
         };
@@ -63,7 +63,7 @@ impl Thread {
     /// Uses the current thread and its runtime instead of starting one.
     #[cfg(feature = "testing")]
     pub(crate) fn current(handle: Handle) -> Self {
-        note_io_thread();
+        mark_io_thread();
         let (stop, _) = oneshot::channel();
         Self { handle, stop }
     }
@@ -78,7 +78,7 @@ impl Thread {
         std::thread::Builder::new()
             .name("sluice-client".to_owned())
             .spawn(move || {
-                note_io_thread();
+                mark_io_thread();
                 let _ = runtime.block_on(stopped);
                 // Do not wait for a hanging DNS lookup.
                 runtime.shutdown_background();

@@ -91,29 +91,29 @@ pub enum EventKind {
 pub(crate) type Listener = Arc<dyn Fn(&Event) + Send + Sync>;
 
 /// Sends events to the log and to the callback.
-pub(crate) struct Events {
+pub(crate) struct EventSink {
     last: AtomicU64,
     missed: AtomicU64,
-    lane: Option<SyncSender<Event>>,
+    sender: Option<SyncSender<Event>>,
 }
 
-impl Events {
+impl EventSink {
     /// Creates the sink, starting the callback thread if there is a listener.
     pub(crate) fn start(listener: Option<Listener>) -> std::io::Result<Self> {
-        let lane = match listener {
+        let sender = match listener {
             Some(listener) => {
-                let (lane, events) = sync_channel(EVENTS_MAX);
+                let (sender, events) = sync_channel(EVENTS_MAX);
                 std::thread::Builder::new()
                     .name("sluice-events".to_owned())
-                    .spawn(move || call(&events, &listener))?;
-                Some(lane)
+                    .spawn(move || run_listener(&events, &listener))?;
+                Some(sender)
             }
             None => None,
         };
         Ok(Self {
             last: AtomicU64::new(0),
             missed: AtomicU64::new(0),
-            lane,
+            sender,
         })
     }
 
@@ -131,8 +131,8 @@ impl Events {
         request: &str,
         kind: impl FnOnce() -> EventKind,
     ) -> u64 {
-        if self.lane.is_some() || Self::is_logged() {
-            return self.tell(claim, uid, request, kind());
+        if self.sender.is_some() || Self::is_logged() {
+            return self.publish(claim, uid, request, kind());
         }
         self.next()
     }
@@ -142,7 +142,7 @@ impl Events {
     }
 
     /// Emits an event unconditionally and returns its ID.
-    pub(crate) fn tell(
+    pub(crate) fn publish(
         &self,
         claim: &str,
         uid: Option<&str>,
@@ -151,7 +151,7 @@ impl Events {
     ) -> u64 {
         let id = self.next();
         trace(id, claim, request, &kind);
-        if let Some(lane) = &self.lane {
+        if let Some(sender) = &self.sender {
             let event = Event {
                 id,
                 at: SystemTime::now(),
@@ -160,7 +160,7 @@ impl Events {
                 request: request.to_owned(),
                 kind,
             };
-            if let Err(TrySendError::Full(_)) = lane.try_send(event) {
+            if let Err(TrySendError::Full(_)) = sender.try_send(event) {
                 let missed = self.missed.fetch_add(1, Ordering::Relaxed);
                 if missed.is_power_of_two() || missed == 0 {
                     warn!(target: "sluice::client", missed, "event callback is too slow; dropping events");
@@ -171,17 +171,17 @@ impl Events {
     }
 }
 
-impl fmt::Debug for Events {
+impl fmt::Debug for EventSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Events").finish_non_exhaustive()
     }
 }
 
-fn call(events: &Receiver<Event>, listener: &Listener) {
+fn run_listener(events: &Receiver<Event>, listener: &Listener) {
     for event in events {
         // Keep delivering events after the callback panics.
-        let told = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| listener(&event)));
-        if told.is_err() {
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| listener(&event)));
+        if result.is_err() {
             warn!(target: "sluice::client", id = event.id, "event callback panicked");
         }
     }

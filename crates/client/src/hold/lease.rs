@@ -23,24 +23,24 @@
 
 use std::time::Duration;
 
-use crate::data::{Belief, Loss, Stamp};
+use crate::data::{LeaseState, Loss, Stamp};
 use crate::store::ClaimVersion;
 use sluice_api::claim::ClaimPhase;
 
 mod numbers;
 
-pub(crate) use numbers::Numbers;
+pub(crate) use numbers::RenewalSequence;
 
 /// Minimum safety margin: the holder treats the lease as expired at least this long before it ends.
-const GUARD_MIN: Duration = Duration::from_secs(2);
+const SAFETY_MARGIN_MIN: Duration = Duration::from_secs(2);
 /// Number of consecutive failed renewals after which the lease is suspect.
 const SUSPECT_MISSES: u32 = 2;
 /// Maximum timeout for one renewal attempt.
-const TRY_MAX: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// Minimum delay after a failed renewal.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
 /// Maximum delay after a failed renewal.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// How a holder obtained its claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,18 +62,18 @@ pub(crate) enum Origin {
         /// When the takeover was acknowledged.
         acknowledged: Stamp,
         /// Whether the previous holder is known to have stopped.
-        former_ended: bool,
+        predecessor_stopped: bool,
     },
 }
 
 impl Origin {
     /// Returns whether a previous holder may still consider its lease valid at the time of the
     /// takeover.
-    pub(crate) fn former_may_believe(self) -> bool {
+    pub(crate) fn predecessor_may_hold(self) -> bool {
         matches!(
             self,
             Self::AdoptedGranted {
-                former_ended: false,
+                predecessor_stopped: false,
                 ..
             }
         )
@@ -88,18 +88,18 @@ pub(crate) struct ClaimLease {
     since: Stamp,
     /// Sequence number of the last acknowledged renewal.
     acknowledged: i64,
-    numbers: Numbers,
+    sequence: RenewalSequence,
     misses: u32,
     /// Whether a renewal must be acknowledged before the lease becomes valid.
     unconfirmed: bool,
     /// When the grant was observed.
     granted_at: Stamp,
     /// The previous holder may consider its lease valid for one lease duration from this time.
-    quiet_since: Option<Stamp>,
+    predecessor_since: Option<Stamp>,
     /// Start and length of the delay until the next renewal.
     next: (Stamp, Duration),
     /// When the lease first became valid.
-    believed: Option<Stamp>,
+    valid_since: Option<Stamp>,
     lost: Option<Loss>,
     /// The number of concurrent uses that the controller allows. Other requests are waiting for the
     /// remaining copies.
@@ -107,7 +107,7 @@ pub(crate) struct ClaimLease {
     /// The number of copies still needed, if fewer than were granted.
     copies: Option<i32>,
     /// The lowest number of copies observed on the claim.
-    copies_shown: i32,
+    copies_observed: i32,
     /// Whether a renewal is due immediately, to write `copies`.
     is_urgent: bool,
 }
@@ -120,9 +120,9 @@ impl ClaimLease {
         duration: Duration,
         seq: i64,
         now: Stamp,
-        roll: f64,
+        jitter: f64,
     ) -> Self {
-        let (since, unconfirmed, quiet_since) = match origin {
+        let (since, unconfirmed, predecessor_since) = match origin {
             Origin::Created { first_sent } => {
                 let long = now.at_most_since(first_sent) > duration.mul_f64(0.4);
                 (first_sent, long, None)
@@ -131,55 +131,55 @@ impl ClaimLease {
             Origin::AdoptedGranted {
                 sent,
                 acknowledged,
-                former_ended,
-            } => (sent, false, (!former_ended).then_some(acknowledged)),
+                predecessor_stopped,
+            } => (sent, false, (!predecessor_stopped).then_some(acknowledged)),
         };
         let mut lease = Self {
             duration,
             since,
             acknowledged: seq,
-            numbers: Numbers::new(seq),
+            sequence: RenewalSequence::new(seq),
             misses: 0,
             unconfirmed,
             granted_at: now,
-            quiet_since,
+            predecessor_since,
             next: (since, Duration::ZERO),
-            believed: None,
+            valid_since: None,
             lost: None,
             allowed: u32::MAX,
             copies: None,
-            copies_shown: i32::MAX,
+            copies_observed: i32::MAX,
             is_urgent: false,
         };
         if !unconfirmed {
-            lease.next = (since, lease.interval(roll));
+            lease.next = (since, lease.interval(jitter));
         }
         lease
     }
 
     /// Returns the state of the lease, or `None` if it is not valid yet.
-    pub(crate) fn belief(&mut self, now: Stamp) -> Option<Belief> {
-        let over = if self.unconfirmed {
+    pub(crate) fn state(&mut self, now: Stamp) -> Option<LeaseState> {
+        let expired = if self.unconfirmed {
             now.at_most_since(self.granted_at) >= self.duration
         } else {
-            self.elapsed(now) >= self.patience()
+            self.elapsed(now) >= self.validity()
         };
-        if over {
+        if expired {
             self.lose(Loss::Expired);
         }
         if self.lost.is_some() {
-            return Some(Belief::Lost);
+            return Some(LeaseState::Lost);
         }
-        if self.unconfirmed || self.former_may_believe(now) {
+        if self.unconfirmed || self.predecessor_may_hold(now) {
             return None;
         }
-        self.believed.get_or_insert(now);
+        self.valid_since.get_or_insert(now);
         // A starved thread has no failed renewals, but its renewals are still late.
         let late = self.elapsed(now) >= self.duration.mul_f64(0.75);
         if self.misses >= SUSPECT_MISSES || late {
-            Some(Belief::Suspect)
+            Some(LeaseState::Suspect)
         } else {
-            Some(Belief::Held)
+            Some(LeaseState::Held)
         }
     }
 
@@ -200,7 +200,7 @@ impl ClaimLease {
     }
 
     /// Reduces the claim to this many copies, and schedules an immediate renewal to write that.
-    pub(crate) fn keep(&mut self, copies: u32) {
+    pub(crate) fn reduce_copies(&mut self, copies: u32) {
         let copies = i32::try_from(copies).unwrap_or(i32::MAX);
         self.copies = Some(self.copies.unwrap_or(copies).min(copies));
         self.is_urgent = true;
@@ -212,31 +212,32 @@ impl ClaimLease {
     }
 
     /// Returns the renewal sequence.
-    pub(crate) fn numbers(&self) -> &Numbers {
-        &self.numbers
+    pub(crate) fn sequence(&self) -> &RenewalSequence {
+        &self.sequence
     }
 
     /// Returns whether a reduction of copies has not yet been observed on the claim.
-    pub(crate) fn needs_less(&self) -> bool {
-        self.copies.is_some_and(|copies| copies < self.copies_shown)
+    pub(crate) fn has_pending_reduction(&self) -> bool {
+        self.copies
+            .is_some_and(|copies| copies < self.copies_observed)
     }
 
     /// Returns whether the lease has ever been valid.
-    pub(crate) fn was_believed(&self) -> bool {
-        self.believed.is_some()
+    pub(crate) fn was_valid(&self) -> bool {
+        self.valid_since.is_some()
     }
 
     /// Returns the time since the lease first became valid.
     pub(crate) fn held_for(&self, now: Stamp) -> Duration {
-        let since = self.believed.map(|since| now.at_most_since(since));
+        let since = self.valid_since.map(|since| now.at_most_since(since));
         since.unwrap_or_default()
     }
 
     /// Returns whether a previous holder may still consider its lease valid. Until then, this
     /// holder must neither use nor release the claim.
-    pub(crate) fn former_may_believe(&self, now: Stamp) -> bool {
+    pub(crate) fn predecessor_may_hold(&self, now: Stamp) -> bool {
         // Use the slower clock, so that the wait can be too long but never too short.
-        self.quiet_since
+        self.predecessor_since
             .is_some_and(|since| now.at_least_since(since) < self.duration)
     }
 
@@ -261,44 +262,44 @@ impl ClaimLease {
             self.duration
                 .saturating_sub(now.at_most_since(self.granted_at))
         } else {
-            self.patience().saturating_sub(self.elapsed(now))
+            self.validity().saturating_sub(self.elapsed(now))
         };
-        let former_may_believe = self
-            .quiet_since
+        let predecessor_may_hold = self
+            .predecessor_since
             .map(|since| self.duration.saturating_sub(now.at_least_since(since)))
             .filter(|left| !left.is_zero());
-        former_may_believe.map_or(end, |former_may_believe| former_may_believe.min(end))
+        predecessor_may_hold.map_or(end, |predecessor_may_hold| predecessor_may_hold.min(end))
     }
 
     /// Returns the timeout for one renewal attempt.
-    pub(crate) fn try_timeout(&self) -> Duration {
-        (self.duration / 6).min(TRY_MAX)
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        (self.duration / 6).min(ATTEMPT_TIMEOUT_MAX)
     }
 
     /// Records that a renewal is being sent, and returns its sequence number.
     pub(crate) fn send(&mut self, now: Stamp) -> i64 {
         self.is_urgent = false;
         // No other renewal is due until this one completes or times out.
-        self.next = (now, self.try_timeout());
-        self.numbers.send(now)
+        self.next = (now, self.attempt_timeout());
+        self.sequence.send(now)
     }
 
     /// Records that an attempt was rejected or timed out.
-    pub(crate) fn missed(&mut self, now: Stamp, roll: f64) {
+    pub(crate) fn on_failure(&mut self, now: Stamp, jitter: f64) {
         self.misses = self.misses.saturating_add(1);
-        let pause = (self.duration / 30).clamp(PAUSE_MIN, PAUSE_MAX);
-        let pause = if self.unconfirmed {
-            PAUSE_MIN.saturating_mul(2)
+        let delay = (self.duration / 30).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        let delay = if self.unconfirmed {
+            BACKOFF_MIN.saturating_mul(2)
         } else {
-            pause
+            delay
         };
-        self.next = (now, pause.mul_f64(0.8 + 0.4 * unit(roll)));
+        self.next = (now, delay.mul_f64(0.8 + 0.4 * unit(jitter)));
     }
 
     /// Records that the server rejected this attempt. If its number later appears on the claim, a
     /// clone of this process sent it.
-    pub(crate) fn refused(&mut self, number: i64) {
-        self.numbers.refuse(number);
+    pub(crate) fn on_rejected(&mut self, number: i64) {
+        self.sequence.reject(number);
     }
 
     /// Handles the result of a read that was sent in place of renewal `number`.
@@ -307,33 +308,33 @@ impl ClaimLease {
     /// was granted at or after the time the read was sent. If the controller later revokes the
     /// claim while its holder may be alive, it waits at least 1.05 leases before freeing the slots.
     /// (An operator who releases slots manually can free them sooner.)
-    pub(crate) fn looked(
+    pub(crate) fn on_read(
         &mut self,
         number: i64,
         claim: &ClaimVersion,
         session: &str,
         now: Stamp,
-        roll: f64,
+        jitter: f64,
     ) {
-        self.seen(claim, session, now, roll);
+        self.observe(claim, session, now, jitter);
         if claim.status.phase == ClaimPhase::Granted {
-            self.acknowledge(number, now, roll);
+            self.acknowledge(number, now, jitter);
         }
     }
 
     /// Records that the claim was deleted or replaced by another with the same name.
-    pub(crate) fn vanished(&mut self) {
+    pub(crate) fn on_deleted(&mut self) {
         self.lose(Loss::Gone);
     }
 
     /// Applies a version of the claim from a response or the watch.
-    pub(crate) fn seen(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, roll: f64) {
+    pub(crate) fn observe(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, jitter: f64) {
         let allowed = claim.status.allowed_copies;
         let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
         self.allowed = self.allowed.min(allowed.unwrap_or(u32::MAX));
-        self.copies_shown = self.copies_shown.min(claim.spec.copies.unwrap_or(1));
+        self.copies_observed = self.copies_observed.min(claim.spec.copies.unwrap_or(1));
         // A clone of this process, in a cloned machine, has the same session.
-        if claim.spec.session != session || !self.numbers.show(claim.spec.renew.seq) {
+        if claim.spec.session != session || !self.sequence.observe(claim.spec.renew.seq) {
             self.lose(Loss::Adopted);
         } else if claim.status.phase == ClaimPhase::Revoked {
             let status = &claim.status;
@@ -344,7 +345,7 @@ impl ClaimLease {
         } else if claim.spec.release {
             self.lose(Loss::ReleasedByAnother);
         } else if claim.status.phase == ClaimPhase::Granted {
-            self.acknowledge(claim.spec.renew.seq, now, roll);
+            self.acknowledge(claim.spec.renew.seq, now, jitter);
         } else if claim.status.phase.is_final() {
             self.lose(Loss::Revoked(format!(
                 "the claim is {:?}",
@@ -353,20 +354,20 @@ impl ClaimLease {
         }
     }
 
-    fn acknowledge(&mut self, seq: i64, now: Stamp, roll: f64) {
+    fn acknowledge(&mut self, seq: i64, now: Stamp, jitter: f64) {
         // A late response must not revive an expired lease.
-        self.belief(now);
+        self.state(now);
         if self.lost.is_some() || seq <= self.acknowledged {
             return;
         }
-        let Some(sent) = self.numbers.sent_at(seq) else {
+        let Some(sent) = self.sequence.sent_at(seq) else {
             return;
         };
         self.acknowledged = seq;
         self.since = sent;
         self.misses = 0;
         self.unconfirmed = false;
-        self.next = (sent, self.interval(roll));
+        self.next = (sent, self.interval(jitter));
     }
 
     fn elapsed(&self, now: Stamp) -> Duration {
@@ -375,20 +376,20 @@ impl ClaimLease {
 
     /// Returns how long the holder may treat the lease as valid, measured from when the last
     /// acknowledged write was sent.
-    fn patience(&self) -> Duration {
-        let guard = (self.duration / 10).max(GUARD_MIN);
-        self.duration.saturating_sub(guard)
+    fn validity(&self) -> Duration {
+        let margin = (self.duration / 10).max(SAFETY_MARGIN_MIN);
+        self.duration.saturating_sub(margin)
     }
 
     /// Returns the renewal interval: a third of the lease, with up to 10% jitter.
-    fn interval(&self, roll: f64) -> Duration {
-        (self.duration / 3).mul_f64(0.9 + 0.2 * unit(roll))
+    fn interval(&self, jitter: f64) -> Duration {
+        (self.duration / 3).mul_f64(0.9 + 0.2 * unit(jitter))
     }
 }
 
-fn unit(roll: f64) -> f64 {
-    if roll.is_finite() {
-        roll.clamp(0.0, 1.0)
+fn unit(jitter: f64) -> f64 {
+    if jitter.is_finite() {
+        jitter.clamp(0.0, 1.0)
     } else {
         0.5
     }

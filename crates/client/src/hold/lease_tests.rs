@@ -40,19 +40,19 @@ fn version(seq: i64, phase: ClaimPhase) -> ClaimVersion {
 }
 
 fn acknowledge(lease: &mut ClaimLease, seq: i64, now: u64) {
-    lease.seen(&version(seq, ClaimPhase::Granted), SESSION, at(now), 0.5);
+    lease.observe(&version(seq, ClaimPhase::Granted), SESSION, at(now), 0.5);
 }
 
 #[test]
 fn a_quick_grant_is_held_immediately_and_its_lease_counts_from_the_create() {
     let mut lease = created(8);
-    assert_eq!(lease.belief(at(8)), Some(Belief::Held));
-    assert_eq!(lease.belief(at(14)), Some(Belief::Held));
+    assert_eq!(lease.state(at(8)), Some(LeaseState::Held));
+    assert_eq!(lease.state(at(14)), Some(LeaseState::Held));
     // Three quarters of the lease have passed without a renewal.
-    assert_eq!(lease.belief(at(15)), Some(Belief::Suspect));
-    assert_eq!(lease.belief(at(17)), Some(Belief::Suspect));
+    assert_eq!(lease.state(at(15)), Some(LeaseState::Suspect));
+    assert_eq!(lease.state(at(17)), Some(LeaseState::Suspect));
     // The safety margin is two seconds.
-    assert_eq!(lease.belief(at(18)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(18)), Some(LeaseState::Lost));
     assert_eq!(lease.loss(), Some(&Loss::Expired));
     assert_eq!(lease.held_for(at(18)), Duration::from_secs(10));
 }
@@ -61,24 +61,24 @@ fn a_quick_grant_is_held_immediately_and_its_lease_counts_from_the_create() {
 fn a_long_lease_has_a_longer_safety_margin() {
     let origin = Origin::Created { first_sent: at(0) };
     let mut lease = ClaimLease::granted(origin, Duration::from_secs(300), 0, at(1), 0.5);
-    assert_eq!(lease.belief(at(269)), Some(Belief::Suspect));
-    assert_eq!(lease.belief(at(270)), Some(Belief::Lost));
-    assert_eq!(lease.try_timeout(), TRY_MAX);
+    assert_eq!(lease.state(at(269)), Some(LeaseState::Suspect));
+    assert_eq!(lease.state(at(270)), Some(LeaseState::Lost));
+    assert_eq!(lease.attempt_timeout(), ATTEMPT_TIMEOUT_MAX);
 }
 
 #[test]
 fn a_late_grant_is_renewed_before_it_is_held() {
     let mut lease = created(9);
-    assert_eq!(lease.belief(at(9)), None);
+    assert_eq!(lease.state(at(9)), None);
     assert_eq!(lease.due_in(at(9)), Duration::ZERO);
     // The claim is not lost, although the deadline measured from the create has passed.
-    assert_eq!(lease.belief(at(19)), None);
+    assert_eq!(lease.state(at(19)), None);
     let seq = lease.send(at(19));
     assert!(lease.due_in(at(19)) > Duration::ZERO);
     acknowledge(&mut lease, seq, 20);
-    assert_eq!(lease.belief(at(20)), Some(Belief::Held));
-    assert_eq!(lease.belief(at(36)), Some(Belief::Suspect));
-    assert_eq!(lease.belief(at(37)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(20)), Some(LeaseState::Held));
+    assert_eq!(lease.state(at(36)), Some(LeaseState::Suspect));
+    assert_eq!(lease.state(at(37)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn a_claim_is_lost_if_its_first_renewal_never_succeeds() {
     let mut lease = created(9);
     for now in 9..29 {
         lease.send(at(now));
-        lease.missed(at(now), 0.5);
-        assert_eq!(lease.belief(at(now)), None, "{now}");
+        lease.on_failure(at(now), 0.5);
+        assert_eq!(lease.state(at(now)), None, "{now}");
     }
-    assert_eq!(lease.belief(at(29)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(29)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -99,10 +99,10 @@ fn renewals_are_due_after_a_third_of_the_lease_and_count_from_when_sent() {
     assert!((due - (20.0 / 3.0 - 1.0)).abs() < 1e-6, "{due}");
     let seq = lease.send(at(7));
     acknowledge(&mut lease, seq, 16);
-    assert_eq!(lease.belief(at(16)), Some(Belief::Held));
+    assert_eq!(lease.state(at(16)), Some(LeaseState::Held));
     // 7 + 20 - 2
-    assert_eq!(lease.belief(at(24)), Some(Belief::Suspect));
-    assert_eq!(lease.belief(at(25)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(24)), Some(LeaseState::Suspect));
+    assert_eq!(lease.state(at(25)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -121,26 +121,26 @@ fn jitter_moves_a_renewal_by_up_to_a_tenth() {
 fn two_failed_renewals_make_a_holder_suspect_until_an_answer_comes() {
     let mut lease = created(1);
     lease.send(at(6));
-    lease.missed(at(7), 0.5);
-    assert_eq!(lease.belief(at(7)), Some(Belief::Held));
+    lease.on_failure(at(7), 0.5);
+    assert_eq!(lease.state(at(7)), Some(LeaseState::Held));
     let second = lease.send(at(8));
-    lease.missed(at(9), 0.5);
-    assert_eq!(lease.belief(at(9)), Some(Belief::Suspect));
+    lease.on_failure(at(9), 0.5);
+    assert_eq!(lease.state(at(9)), Some(LeaseState::Suspect));
     assert!(lease.due_in(at(9)) <= Duration::from_secs(1));
     let third = lease.send(at(10));
     assert_eq!((second, third), (2, 3));
     // The watch belatedly confirms the second attempt. The lease is measured from when that attempt
     // was sent.
     acknowledge(&mut lease, second, 11);
-    assert_eq!(lease.belief(at(11)), Some(Belief::Held));
-    assert_eq!(lease.belief(at(26)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(11)), Some(LeaseState::Held));
+    assert_eq!(lease.state(at(26)), Some(LeaseState::Lost));
 }
 
 #[test]
 fn a_renewal_that_this_holder_did_not_send_does_not_count() {
     let mut lease = created(1);
     acknowledge(&mut lease, 5, 17);
-    assert_eq!(lease.belief(at(18)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(18)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn an_answer_after_the_deadline_does_not_bring_the_slots_back() {
     let mut lease = created(1);
     let seq = lease.send(at(6));
     acknowledge(&mut lease, seq, 18);
-    assert_eq!(lease.belief(at(18)), Some(Belief::Lost));
+    assert_eq!(lease.state(at(18)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -156,27 +156,27 @@ fn taking_over_a_granted_claim_takes_one_lease() {
     let origin = Origin::AdoptedGranted {
         sent: at(0),
         acknowledged: at(3),
-        former_ended: false,
+        predecessor_stopped: false,
     };
     let mut lease = lease(origin, 3);
     for now in [7, 14, 21] {
-        assert_eq!(lease.belief(at(now)), None);
-        assert!(lease.former_may_believe(at(now)));
+        assert_eq!(lease.state(at(now)), None);
+        assert!(lease.predecessor_may_hold(at(now)));
         let seq = lease.send(at(now));
         acknowledge(&mut lease, seq, now);
     }
     assert_eq!(lease.changes_in(at(21)), Duration::from_secs(2));
-    assert_eq!(lease.belief(at(23)), Some(Belief::Held));
-    assert!(!lease.former_may_believe(at(23)));
+    assert_eq!(lease.state(at(23)), Some(LeaseState::Held));
+    assert!(!lease.predecessor_may_hold(at(23)));
 }
 
 #[test]
 fn a_suspend_ends_a_lease_and_a_clock_that_is_set_back_prolongs_none() {
     let mut slept = created(1);
-    assert_eq!(slept.belief(clocks(2, 1_000_600)), Some(Belief::Lost));
+    assert_eq!(slept.state(clocks(2, 1_000_600)), Some(LeaseState::Lost));
     let mut back = created(1);
-    assert_eq!(back.belief(clocks(17, 900_000)), Some(Belief::Suspect));
-    assert_eq!(back.belief(clocks(18, 900_001)), Some(Belief::Lost));
+    assert_eq!(back.state(clocks(17, 900_000)), Some(LeaseState::Suspect));
+    assert_eq!(back.state(clocks(18, 900_001)), Some(LeaseState::Lost));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn waiting_for_a_former_holder_counts_the_slower_clock() {
     let origin = Origin::AdoptedGranted {
         sent: at(0),
         acknowledged: at(0),
-        former_ended: false,
+        predecessor_stopped: false,
     };
     let mut lease = lease(origin, 0);
     for now in [6, 12, 18, 24] {
@@ -192,8 +192,8 @@ fn waiting_for_a_former_holder_counts_the_slower_clock() {
         acknowledge(&mut lease, seq, now);
     }
     // The wall clock was set back by ten seconds.
-    assert_eq!(lease.belief(clocks(25, 1_000_015)), None);
-    assert_eq!(lease.belief(clocks(30, 1_000_020)), Some(Belief::Held));
+    assert_eq!(lease.state(clocks(25, 1_000_015)), None);
+    assert_eq!(lease.state(clocks(30, 1_000_020)), Some(LeaseState::Held));
 }
 
 #[test]
@@ -202,8 +202,8 @@ fn everything_that_makes_a_holder_lose_its_claim() {
         let mut lease = created(1);
         let mut version = version(0, ClaimPhase::Granted);
         change(&mut version);
-        lease.seen(&version, SESSION, at(2), 0.5);
-        assert_eq!(lease.belief(at(2)), Some(Belief::Lost));
+        lease.observe(&version, SESSION, at(2), 0.5);
+        assert_eq!(lease.state(at(2)), Some(LeaseState::Lost));
         lease.loss().cloned().unwrap()
     };
     assert_eq!(seen(|it| it.spec.session = "other".into()), Loss::Adopted);
@@ -219,7 +219,7 @@ fn everything_that_makes_a_holder_lose_its_claim() {
         Loss::Revoked(_)
     ));
     let mut lease = created(1);
-    lease.vanished();
+    lease.on_deleted();
     lease.lose(Loss::Closed);
     assert_eq!(lease.loss(), Some(&Loss::Gone));
 }
@@ -253,7 +253,7 @@ const SEEN: u64 = 3;
 
 /// A simple reference model of the rules, to compare the state machine against.
 #[derive(Clone)]
-struct Account {
+struct ReferenceModel {
     now: u64,
     /// When each write was sent. Index 0 is the create or the takeover.
     sent: Vec<u64>,
@@ -264,7 +264,7 @@ struct Account {
     lost: bool,
 }
 
-impl Account {
+impl ReferenceModel {
     /// Returns whether the lease has expired.
     fn is_over(&self) -> bool {
         let deadline = match self.unconfirmed {
@@ -275,7 +275,7 @@ impl Account {
     }
 
     /// Returns whether the lease is valid now.
-    fn may_believe(&self) -> bool {
+    fn is_valid(&self) -> bool {
         !self.lost && !self.unconfirmed && self.now >= self.quiet_until
     }
 
@@ -288,49 +288,49 @@ impl Account {
     }
 }
 
-fn walk(lease: &ClaimLease, account: &Account, depth: usize, count: &mut usize) {
+fn walk(lease: &ClaimLease, model: &ReferenceModel, depth: usize, count: &mut usize) {
     for step in STEPS {
-        let (mut lease, mut account) = (lease.clone(), account.clone());
-        let oldest = account.acknowledged + 1;
-        let newest = account.sent.len() - 1;
+        let (mut lease, mut model) = (lease.clone(), model.clone());
+        let oldest = model.acknowledged + 1;
+        let newest = model.sent.len() - 1;
         match step {
-            Step::Pass(seconds) => account.now += seconds,
+            Step::Pass(seconds) => model.now += seconds,
             Step::Send => {
-                let seq = lease.send(at(account.now));
-                account.sent.push(account.now);
-                assert_eq!(usize::try_from(seq).unwrap(), account.sent.len() - 1);
+                let seq = lease.send(at(model.now));
+                model.sent.push(model.now);
+                assert_eq!(usize::try_from(seq).unwrap(), model.sent.len() - 1);
             }
-            Step::Miss => lease.missed(at(account.now), 0.0),
+            Step::Miss => lease.on_failure(at(model.now), 0.0),
             Step::Newest | Step::Oldest if oldest > newest => continue,
             Step::Newest => {
-                acknowledge(&mut lease, i64::try_from(newest).unwrap(), account.now);
-                account.acknowledge(newest);
+                acknowledge(&mut lease, i64::try_from(newest).unwrap(), model.now);
+                model.acknowledge(newest);
             }
             Step::Oldest => {
-                acknowledge(&mut lease, i64::try_from(oldest).unwrap(), account.now);
-                account.acknowledge(oldest);
+                acknowledge(&mut lease, i64::try_from(oldest).unwrap(), model.now);
+                model.acknowledge(oldest);
             }
             Step::Revoke => {
-                lease.seen(
+                lease.observe(
                     &version(0, ClaimPhase::Revoked),
                     SESSION,
-                    at(account.now),
+                    at(model.now),
                     0.0,
                 );
-                account.lost = true;
+                model.lost = true;
             }
         }
         *count += 1;
-        account.lost |= account.is_over();
-        let belief = lease.belief(at(account.now));
-        let believes = matches!(belief, Some(Belief::Held | Belief::Suspect));
-        let is_lost = belief == Some(Belief::Lost);
-        assert_eq!(believes, account.may_believe(), "{step:?}: {lease:?}");
-        assert_eq!(is_lost, account.lost, "{step:?}: {lease:?}");
+        model.lost |= model.is_over();
+        let state = lease.state(at(model.now));
+        let is_valid = matches!(state, Some(LeaseState::Held | LeaseState::Suspect));
+        let is_lost = state == Some(LeaseState::Lost);
+        assert_eq!(is_valid, model.is_valid(), "{step:?}: {lease:?}");
+        assert_eq!(is_lost, model.lost, "{step:?}: {lease:?}");
         assert_eq!(is_lost, lease.loss().is_some());
-        assert!(is_lost || lease.changes_in(at(account.now)) > Duration::ZERO);
+        assert!(is_lost || lease.changes_in(at(model.now)) > Duration::ZERO);
         if depth > 1 {
-            walk(&lease, &account, depth - 1, count);
+            walk(&lease, &model, depth - 1, count);
         }
     }
 }
@@ -340,17 +340,17 @@ fn of_two_copies_of_a_process_one_loses_the_claim() {
     // Both clones send the same number, and the server rejects the second renewal.
     let (mut one, mut other) = (created(1), created(1));
     let (first, second) = (one.send(at(6)), other.send(at(6)));
-    other.refused(second);
-    let shown = version(first, ClaimPhase::Granted);
-    one.seen(&shown, SESSION, at(7), 0.0);
-    other.seen(&shown, SESSION, at(7), 0.0);
+    other.on_rejected(second);
+    let observed = version(first, ClaimPhase::Granted);
+    one.observe(&observed, SESSION, at(7), 0.0);
+    other.observe(&observed, SESSION, at(7), 0.0);
     assert_eq!(other.loss(), Some(&Loss::Adopted));
-    assert_eq!(one.belief(at(8)), Some(Belief::Held));
+    assert_eq!(one.state(at(8)), Some(LeaseState::Held));
 }
 
 #[test]
 fn every_short_history_agrees_with_the_simple_rules() {
-    let account = |unconfirmed, quiet_until| Account {
+    let model = |unconfirmed, quiet_until| ReferenceModel {
         now: SEEN,
         sent: vec![0],
         acknowledged: 0,
@@ -358,21 +358,21 @@ fn every_short_history_agrees_with_the_simple_rules() {
         quiet_until,
         lost: false,
     };
-    let adopted = |former_ended| Origin::AdoptedGranted {
+    let adopted = |predecessor_stopped| Origin::AdoptedGranted {
         sent: at(0),
         acknowledged: at(SEEN),
-        former_ended,
+        predecessor_stopped,
     };
     let waited = Origin::AdoptedWaiting { sent: at(0) };
     let starts = [
-        (created(SEEN), account(false, 0)),
-        (lease(waited, SEEN), account(true, 0)),
-        (lease(adopted(true), SEEN), account(false, 0)),
-        (lease(adopted(false), SEEN), account(false, SEEN + LEASE)),
+        (created(SEEN), model(false, 0)),
+        (lease(waited, SEEN), model(true, 0)),
+        (lease(adopted(true), SEEN), model(false, 0)),
+        (lease(adopted(false), SEEN), model(false, SEEN + LEASE)),
     ];
     let mut count = 0;
-    for (lease, account) in starts {
-        walk(&lease, &account, 6, &mut count);
+    for (lease, model) in starts {
+        walk(&lease, &model, 6, &mut count);
     }
     assert!(count > 150_000, "{count}");
 }

@@ -8,65 +8,67 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use super::{EventKind, Events, Hold, Intent};
+use super::{EventKind, EventSink, Hold, Intent};
 use crate::data::{Loss, ReleaseError, Stamp, Token};
 use crate::store::{DirectId, Holder, Store};
 
 /// A callback that applies the final [`Intent`] to the slots. It is called once, without holding
 /// the guard's state lock.
-pub(super) struct End(Box<dyn FnOnce(Intent) + Send + Sync>);
+pub(super) struct OnRelease(Box<dyn FnOnce(Intent) + Send + Sync>);
 
 /// The state of a guard with no background task.
-pub(crate) struct Lent {
-    pub(crate) under: Under,
+pub(crate) struct InlineGuard {
+    pub(crate) backing: BackingClaim,
     /// Human-readable description of the request.
-    pub(crate) shown: String,
+    pub(crate) description: String,
     pub(crate) since: Stamp,
-    pub(crate) events: Arc<Events>,
+    pub(crate) events: Arc<EventSink>,
 }
 
 /// The claim that backs an inline guard.
 #[derive(Clone, Debug)]
-pub(crate) enum Under {
+pub(crate) enum BackingClaim {
     /// A claim in an in-process store.
     Store(DirectId, Arc<dyn Store>),
     /// A pooled claim.
     Claim {
         hold: Arc<Hold>,
         /// Index of the copy that the guard uses.
-        place: usize,
+        index: usize,
         /// The number of uses left after this one. The claim stores the tokens for its last use, so
         /// this is subtracted from them.
-        later: u32,
+        uses_left: u32,
     },
 }
 
-impl Lent {
+impl InlineGuard {
     /// Returns the backing pooled claim, if any.
     pub(super) fn claim(&self) -> Option<&Arc<Hold>> {
-        match &self.under {
-            Under::Store(..) => None,
-            Under::Claim { hold, .. } => Some(hold),
+        match &self.backing {
+            BackingClaim::Store(..) => None,
+            BackingClaim::Claim { hold, .. } => Some(hold),
         }
     }
 
     pub(super) fn uid(&self) -> String {
-        match &self.under {
-            Under::Store(id, _) => id.as_str().to_owned(),
-            Under::Claim { hold, .. } => hold.uid(),
+        match &self.backing {
+            BackingClaim::Store(id, _) => id.as_str().to_owned(),
+            BackingClaim::Claim { hold, .. } => hold.uid(),
         }
     }
 
     pub(super) fn tokens(&self) -> Vec<Token> {
-        match &self.under {
-            Under::Store(id, store) => {
+        match &self.backing {
+            BackingClaim::Store(id, store) => {
                 let store = store.direct();
                 store.map(|store| store.tokens(id)).unwrap_or_default()
             }
-            Under::Claim { hold, later, .. } => {
+            BackingClaim::Claim {
+                hold, uses_left, ..
+            } => {
                 let mut tokens = hold.tokens();
                 for token in &mut tokens {
-                    token.token = token.token.saturating_sub(i64::from(*later));
+                    token.token = token.token.saturating_sub(i64::from(*uses_left));
                 }
                 tokens
             }
@@ -74,11 +76,11 @@ impl Lent {
     }
 }
 
-impl fmt::Debug for Lent {
+impl fmt::Debug for InlineGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("InlineGuard")
-            .field("backing", &self.under)
-            .field("description", &self.shown)
+            .field("backing", &self.backing)
+            .field("description", &self.description)
             .finish_non_exhaustive()
     }
 }
@@ -86,25 +88,25 @@ impl fmt::Debug for Lent {
 impl Hold {
     /// Marks the slots as held through an inline guard. `on_release` is called with the final
     /// intent when the guard is gone.
-    pub(crate) fn begin_lent(
+    pub(crate) fn begin_inline(
         self: &Arc<Self>,
-        lent: Lent,
-        end: impl FnOnce(Intent) + Send + Sync + 'static,
+        inline: InlineGuard,
+        on_release: impl FnOnce(Intent) + Send + Sync + 'static,
     ) {
-        let claim = lent.claim().cloned();
-        if let Under::Claim { hold, place, .. } = &lent.under {
+        let claim = inline.claim().cloned();
+        if let BackingClaim::Claim { hold, index, .. } = &inline.backing {
             self.set_name(hold.name());
-            hold.set_user(*place, Arc::downgrade(self));
+            hold.set_user(*index, Arc::downgrade(self));
         }
         let intent = {
             let mut state = self.state();
-            state.lent = Some(Arc::new(lent));
-            state.end = Some(End(Box::new(end)));
+            state.inline = Some(Arc::new(inline));
+            state.on_release = Some(OnRelease(Box::new(on_release)));
             state.intent.value
         };
         if intent != Intent::Keep {
             // The client was closed in the meantime.
-            self.end_lent(intent);
+            self.end_inline(intent);
         }
         // The claim may have been lost before this guard was registered as a user.
         if let Some(loss) = claim.and_then(|claim| claim.loss()) {
@@ -113,8 +115,8 @@ impl Hold {
     }
 
     /// Returns the backing pooled claim, if any.
-    pub(super) fn claim_used(&self) -> Option<Arc<Self>> {
-        self.state().lent.as_ref()?.claim().cloned()
+    pub(super) fn backing_claim(&self) -> Option<Arc<Self>> {
+        self.state().inline.as_ref()?.claim().cloned()
     }
 
     /// Returns whether any acquisition is using this pooled claim.
@@ -124,44 +126,44 @@ impl Hold {
     }
 
     /// Records which guard is using this copy of the claim.
-    fn set_user(&self, place: usize, user: Weak<Self>) {
+    fn set_user(&self, index: usize, user: Weak<Self>) {
         let users = &mut self.state().users;
-        if users.len() <= place {
-            users.resize(place.saturating_add(1), Weak::new());
+        if users.len() <= index {
+            users.resize(index.saturating_add(1), Weak::new());
         }
-        if let Some(known) = users.get_mut(place) {
+        if let Some(known) = users.get_mut(index) {
             *known = user;
         }
     }
 
     /// Applies the final intent of an inline guard.
-    pub(super) fn end_lent(&self, intent: Intent) {
-        let (lent, end, is_lost) = {
+    pub(super) fn end_inline(&self, intent: Intent) {
+        let (inline, on_release, is_lost) = {
             let mut state = self.state();
             let is_lost = state.lost.value.is_some();
-            (state.lent.clone(), state.end.take(), is_lost)
+            (state.inline.clone(), state.on_release.take(), is_lost)
         };
-        let (Some(lent), Some(end)) = (lent, end) else {
+        let (Some(inline), Some(on_release)) = (inline, on_release) else {
             return;
         };
-        if let Under::Claim { hold, place, .. } = &lent.under {
-            hold.set_user(*place, Weak::new());
+        if let BackingClaim::Claim { hold, index, .. } = &inline.backing {
+            hold.set_user(*index, Weak::new());
         }
-        (end.0)(intent);
+        (on_release.0)(intent);
         let follows = self.acquired_event();
         if intent == Intent::Release && follows != 0 && !is_lost {
             let kind = || {
-                let held = self.now().at_most_since(lent.since);
+                let held = self.now().at_most_since(inline.since);
                 EventKind::Released { held, follows }
             };
-            let (events, uid) = (&lent.events, lent.uid());
-            events.emit(self.name(), Some(&uid), &lent.shown, kind);
+            let (events, uid) = (&inline.events, inline.uid());
+            events.emit(self.name(), Some(&uid), &inline.description, kind);
         }
-        self.end(Ok(()));
+        self.finish(Ok(()));
     }
 }
 
-impl fmt::Debug for End {
+impl fmt::Debug for OnRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OnRelease")
     }
@@ -169,20 +171,23 @@ impl fmt::Debug for End {
 
 impl Holder for Hold {
     fn lost(&self, loss: Loss) {
-        let lent = self.state().lent.clone();
-        if !self.tell_lost(loss.clone()) {
+        let inline = self.state().inline.clone();
+        if !self.notify_lost(loss.clone()) {
             return;
         }
         let claim = self.name().to_owned();
-        let told = loss.clone();
-        self.end(Err(ReleaseError::Lost { claim, loss: told }));
-        let Some(lent) = lent else { return };
+        let reported = loss.clone();
+        self.finish(Err(ReleaseError::Lost {
+            claim,
+            loss: reported,
+        }));
+        let Some(inline) = inline else { return };
         let kind = EventKind::Lost {
             loss,
-            held: self.now().at_most_since(lent.since),
+            held: self.now().at_most_since(inline.since),
             follows: self.acquired_event(),
         };
-        let (events, uid) = (&lent.events, lent.uid());
-        events.tell(self.name(), Some(&uid), &lent.shown, kind);
+        let (events, uid) = (&inline.events, inline.uid());
+        events.publish(self.name(), Some(&uid), &inline.description, kind);
     }
 }

@@ -23,17 +23,17 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::data::{Belief, Clock, Loss, ReleaseError, Stamp, Token, Wanted, locked};
+use crate::data::{Clock, LeaseState, Loss, ReleaseError, Stamp, Token, Wanted, locked};
 use crate::store::Holder as _;
 use sluice_api::Decay;
 
 pub use events::{Event, EventKind};
-pub(crate) use events::{Events, Listener};
-pub(crate) use lease::{ClaimLease, Numbers, Origin};
-use lent::End;
-pub(crate) use lent::{Lent, Under};
+pub(crate) use events::{EventSink, Listener};
+pub(crate) use lease::{ClaimLease, Origin, RenewalSequence};
+use lent::OnRelease;
+pub(crate) use lent::{BackingClaim, InlineGuard};
 pub(crate) use successor::Successor;
-pub(crate) use tracker::Tracker;
+pub(crate) use tracker::ScopeTracker;
 
 /// What the guard wants done with its claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,13 +79,13 @@ pub(crate) struct Grant {
     pub(crate) tokens: Vec<Token>,
     /// The tokens recorded for the claim in its limits and locks, which are the highest of the
     /// granted range.
-    pub(crate) known_by: Vec<i64>,
+    pub(crate) recorded_tokens: Vec<i64>,
     /// The total number of acquisitions that may use the claim.
     pub(crate) uses: u32,
     /// The number of acquisitions that may use the claim concurrently.
     pub(crate) copies: u32,
     /// The refill rate, if the claim is an allotment of a rate limit.
-    pub(crate) comes_back: Option<Decay>,
+    pub(crate) refill: Option<Decay>,
     /// Requested limits and locks that do not exist, if the request ignores missing ones.
     pub(crate) missing: Vec<Wanted>,
     /// When the I/O thread notified the caller; `None` if the caller did not have to wait.
@@ -94,7 +94,7 @@ pub(crate) struct Grant {
 
 /// The mutable state of a [`Hold`].
 #[derive(Debug, Default)]
-struct State {
+struct HoldState {
     uid: String,
     lease: Option<ClaimLease>,
     grant: Grant,
@@ -102,18 +102,18 @@ struct State {
     stopped: bool,
     acquired_event: u64,
     /// Set if the acquisition has no background task.
-    lent: Option<Arc<Lent>>,
+    inline: Option<Arc<InlineGuard>>,
     /// The release callback of an inline guard, until it is called.
-    end: Option<End>,
+    on_release: Option<OnRelease>,
     /// For a pooled claim, the acquisitions using it, indexed by copy.
     users: Vec<Weak<Hold>>,
     intent: LazyWatch<Intent>,
     /// Whether the application has given up the guard, or never received it.
-    left: LazyWatch<bool>,
+    given_up: LazyWatch<bool>,
     /// The number of acquisitions by this client that are waiting to take over the claim.
     successors: usize,
     lost: LazyWatch<Option<Loss>>,
-    ended: LazyWatch<Option<Result<(), ReleaseError>>>,
+    finished: LazyWatch<Option<Result<(), ReleaseError>>>,
 }
 
 /// The shared state of one acquisition.
@@ -123,10 +123,10 @@ pub(crate) struct Hold {
     /// The claim name, once it is known.
     name: OnceLock<Arc<str>>,
     /// Whether the acquisition has a dedicated claim.
-    is_own: bool,
+    is_dedicated: bool,
     /// Whether the claim is pooled for reuse by several acquisitions.
-    is_kept: bool,
-    state: Mutex<State>,
+    is_pooled: bool,
+    state: Mutex<HoldState>,
 }
 
 impl Hold {
@@ -141,7 +141,7 @@ impl Hold {
     /// [`Hold::set_name`].
     pub(crate) fn named_later(clock: Arc<dyn Clock>) -> Self {
         Self {
-            is_own: true,
+            is_dedicated: true,
             ..Self::unnamed(clock)
         }
     }
@@ -151,32 +151,37 @@ impl Hold {
         Self {
             clock,
             name: OnceLock::new(),
-            is_own: false,
-            is_kept: false,
+            is_dedicated: false,
+            is_pooled: false,
             state: Mutex::default(),
         }
     }
 
     /// Marks the claim as pooled.
-    pub(crate) fn kept(self) -> Self {
+    pub(crate) fn pooled(self) -> Self {
         Self {
-            is_kept: true,
+            is_pooled: true,
             ..self
         }
     }
 
     /// Returns whether the slots are held through a claim that no other acquisition uses.
     pub(crate) fn holds_alone(&self) -> bool {
-        let holds = || matches!(self.belief(), Some(Belief::Held | Belief::Suspect));
-        self.is_own && !self.is_kept && holds()
+        let holds = || {
+            matches!(
+                self.lease_state(),
+                Some(LeaseState::Held | LeaseState::Suspect)
+            )
+        };
+        self.is_dedicated && !self.is_pooled && holds()
     }
 
     /// Returns whether the claim is pooled.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.is_kept
+    pub(crate) fn is_pooled(&self) -> bool {
+        self.is_pooled
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HoldState> {
         locked(&self.state)
     }
 
@@ -186,40 +191,40 @@ impl Hold {
     }
 
     /// Returns whether the acquisition is still waiting for its grant.
-    pub(crate) fn waits(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         let state = self.state();
-        !state.stopped && state.lease.is_none() && state.lent.is_none()
+        !state.stopped && state.lease.is_none() && state.inline.is_none()
     }
 
     /// Returns the state of the lease, or `None` before the slots are held and after the guard is
     /// gone.
-    pub(crate) fn belief(&self) -> Option<Belief> {
+    pub(crate) fn lease_state(&self) -> Option<LeaseState> {
         let mut state = self.state();
         if state.stopped {
             return None;
         }
         if state.lost.value.is_some() {
-            return Some(Belief::Lost);
+            return Some(LeaseState::Lost);
         }
-        if let Some(lent) = &state.lent {
-            let claim = lent.claim().cloned();
+        if let Some(inline) = &state.inline {
+            let claim = inline.claim().cloned();
             drop(state);
             // If the pooled claim has been lost, this call also notifies this guard.
-            return claim.map_or(Some(Belief::Held), |claim| claim.belief());
+            return claim.map_or(Some(LeaseState::Held), |claim| claim.lease_state());
         }
         let now = self.now();
-        let belief = state.lease.as_mut()?.belief(now);
+        let lease_state = state.lease.as_mut()?.state(now);
         let loss = state.lease.as_ref().and_then(ClaimLease::loss).cloned();
         drop(state);
         if let Some(loss) = loss {
-            self.tell_lost(loss);
+            self.notify_lost(loss);
         }
-        belief
+        lease_state
     }
 
     /// Checks the lease and returns how the slots were lost, if they were.
     pub(crate) fn loss(&self) -> Option<Loss> {
-        self.belief();
+        self.lease_state();
         self.state().lost.value.clone()
     }
 
@@ -233,10 +238,10 @@ impl Hold {
         if let Some(lease) = self.state().lease.as_mut() {
             lease.lose(loss.clone());
         }
-        self.tell_lost(loss);
+        self.notify_lost(loss);
     }
 
-    fn tell_lost(&self, loss: Loss) -> bool {
+    fn notify_lost(&self, loss: Loss) -> bool {
         let mut state = self.state();
         let first = state.lost.value.is_none();
         if first {
@@ -271,21 +276,21 @@ impl Hold {
     /// Returns the claim's UID, which is empty until the claim exists.
     pub(crate) fn uid(&self) -> String {
         let state = self.state();
-        match &state.lent {
-            Some(lent) => lent.uid(),
+        match &state.inline {
+            Some(inline) => inline.uid(),
             None => state.uid.clone(),
         }
     }
 
     /// Calls `f` with the grant.
-    pub(crate) fn grant<T>(&self, work: impl FnOnce(&mut Grant) -> T) -> T {
-        work(&mut self.state().grant)
+    pub(crate) fn grant<T>(&self, f: impl FnOnce(&mut Grant) -> T) -> T {
+        f(&mut self.state().grant)
     }
 
     /// Returns the requested limits and locks that do not exist, if the request ignores missing
     /// ones.
     pub(crate) fn missing(&self) -> Vec<Wanted> {
-        match self.claim_used() {
+        match self.backing_claim() {
             Some(claim) => claim.missing(),
             None => self.grant(|it| it.missing.clone()),
         }
@@ -302,28 +307,28 @@ impl Hold {
     }
 
     /// Calls `f` with the lease, which is `None` until the claim is granted.
-    pub(crate) fn with_lease<T>(&self, work: impl FnOnce(&mut Option<ClaimLease>) -> T) -> T {
-        work(&mut self.state().lease)
+    pub(crate) fn with_lease<T>(&self, f: impl FnOnce(&mut Option<ClaimLease>) -> T) -> T {
+        f(&mut self.state().lease)
     }
 
     /// Calls `f` with the lease, if there is one. An acquisition that borrows a pooled claim uses
     /// that claim's lease.
-    pub(crate) fn lease<T>(&self, work: impl FnOnce(&mut ClaimLease, Stamp) -> T) -> Option<T> {
-        if let Some(claim) = self.claim_used() {
-            return claim.lease(work);
+    pub(crate) fn lease<T>(&self, f: impl FnOnce(&mut ClaimLease, Stamp) -> T) -> Option<T> {
+        if let Some(claim) = self.backing_claim() {
+            return claim.lease(f);
         }
         let now = self.now();
-        self.state().lease.as_mut().map(|lease| work(lease, now))
+        self.state().lease.as_mut().map(|lease| f(lease, now))
     }
 
     /// Returns the fencing tokens of the granted slots.
     pub(crate) fn tokens(&self) -> Vec<Token> {
         let state = self.state();
-        match state.lent.clone() {
+        match state.inline.clone() {
             None => state.grant.tokens.clone(),
-            Some(lent) => {
+            Some(inline) => {
                 drop(state);
-                lent.tokens()
+                inline.tokens()
             }
         }
     }
@@ -346,11 +351,11 @@ impl Hold {
 
     /// Sets the guard's final intent for its task to apply. The guard holds nothing from now on.
     /// The first intent wins.
-    pub(crate) fn intend(&self, intent: Intent) {
-        let (first, is_lent) = {
+    pub(crate) fn set_intent(&self, intent: Intent) {
+        let (first, is_inline) = {
             let mut state = self.state();
             state.stopped = true;
-            state.left.set(true);
+            state.given_up.set(true);
             let intent = match intent {
                 Intent::Release if state.successors > 0 => Intent::Yield,
                 intent => intent,
@@ -359,17 +364,17 @@ impl Hold {
             if first {
                 state.intent.set(intent);
             }
-            (first, state.lent.is_some())
+            (first, state.inline.is_some())
         };
-        if first && is_lent {
-            self.end_lent(intent);
+        if first && is_inline {
+            self.end_inline(intent);
         }
     }
 
     /// Marks the slots as lost and releases them, even if the application still has the guard.
     pub(crate) fn lose_and_release(&self, loss: Loss) {
-        self.tell_lost(loss);
-        self.intend(Intent::Release);
+        self.notify_lost(loss);
+        self.set_intent(Intent::Release);
     }
 
     /// Returns the current intent.
@@ -383,25 +388,27 @@ impl Hold {
     }
 
     /// Records the final result of the acquisition. Only the first call has an effect.
-    pub(crate) fn end(&self, result: Result<(), ReleaseError>) {
+    pub(crate) fn finish(&self, result: Result<(), ReleaseError>) {
         let mut state = self.state();
-        if state.ended.value.is_none() {
-            state.ended.set(Some(result));
+        if state.finished.value.is_none() {
+            state.finished.set(Some(result));
         }
     }
 
     /// Waits for the acquisition to finish. If it borrowed a pooled claim that is being released,
     /// waits for that release too.
-    pub(crate) async fn ended(&self) -> Result<(), ReleaseError> {
-        let mut ended = self.state().ended.watch();
-        let result = match ended.wait_for(Option::is_some).await {
+    pub(crate) async fn finished(&self) -> Result<(), ReleaseError> {
+        let mut finished = self.state().finished.watch();
+        let result = match finished.wait_for(Option::is_some).await {
             Ok(result) => result.clone(),
             Err(_) => None,
         };
-        let claim = self.claim_used().filter(|it| it.intent() != Intent::Keep);
+        let claim = self
+            .backing_claim()
+            .filter(|it| it.intent() != Intent::Keep);
         match (result, claim) {
             (Some(Err(error)), _) => Err(error),
-            (_, Some(claim)) => Box::pin(claim.ended()).await,
+            (_, Some(claim)) => Box::pin(claim.finished()).await,
             (_, None) => Ok(()),
         }
     }

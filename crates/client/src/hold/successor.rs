@@ -13,39 +13,39 @@ use crate::data::Loss;
 /// A pending takeover. If it is dropped before the previous acquisition finishes, that acquisition
 /// releases its claim as usual.
 pub(crate) struct Successor {
-    former: Arc<Hold>,
+    previous: Arc<Hold>,
 }
 
 impl Successor {
     /// Starts a takeover, and notifies the previous guard that its slots are lost.
-    pub(crate) fn of(former: &Arc<Hold>) -> Self {
+    pub(crate) fn new(previous: &Arc<Hold>) -> Self {
         {
-            let successors = &mut former.state().successors;
+            let successors = &mut previous.state().successors;
             *successors = successors.saturating_add(1);
         }
-        former.tell_lost(Loss::Adopted);
+        previous.notify_lost(Loss::Adopted);
         Self {
-            former: Arc::clone(former),
+            previous: Arc::clone(previous),
         }
     }
 
     /// Waits until the previous holder has stopped using the slots, then makes its task yield the
     /// claim.
-    pub(crate) async fn former_left(&self) {
+    pub(crate) async fn wait_for_predecessor(&self) {
         let lease = self
-            .former
-            .lease(|lease, _| lease.was_believed().then(|| lease.duration()));
-        let mut left = self.former.state().left.watch();
+            .previous
+            .lease(|lease, _| lease.was_valid().then(|| lease.duration()));
+        let mut left = self.previous.state().given_up.watch();
         let is_left = left.wait_for(|left| *left);
         // An acquisition that is still waiting has no guard, so its timeout is zero.
         let _ = tokio::time::timeout(lease.flatten().unwrap_or(Duration::ZERO), is_left).await;
-        self.former.intend(Intent::Yield);
+        self.previous.set_intent(Intent::Yield);
     }
 }
 
 impl Drop for Successor {
     fn drop(&mut self) {
-        let successors = &mut self.former.state().successors;
+        let successors = &mut self.previous.state().successors;
         *successors = successors.saturating_sub(1);
     }
 }

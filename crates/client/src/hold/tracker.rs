@@ -8,9 +8,9 @@ use crate::data::{Loss, locked};
 
 /// The acquisitions of a scope. Finished ones are pruned before the vector grows.
 #[derive(Debug, Default)]
-pub(crate) struct Tracker(Mutex<Vec<Weak<Hold>>>);
+pub(crate) struct ScopeTracker(Mutex<Vec<Weak<Hold>>>);
 
-impl Tracker {
+impl ScopeTracker {
     /// Adds an acquisition.
     pub(crate) fn add(&self, hold: &Arc<Hold>) {
         let mut holds = locked(&self.0);
@@ -27,20 +27,20 @@ impl Tracker {
     }
 
     /// Releases all remaining acquisitions. Guards that are still alive report a loss.
-    pub(crate) fn give_up(&self) -> Vec<Arc<Hold>> {
-        let left = self.take();
-        for hold in &left {
+    pub(crate) fn release_all(&self) -> Vec<Arc<Hold>> {
+        let remaining = self.take();
+        for hold in &remaining {
             if hold.intent() == Intent::Keep {
                 hold.lose_and_release(Loss::Closed);
             }
         }
-        left
+        remaining
     }
 }
 
-impl Drop for Tracker {
+impl Drop for ScopeTracker {
     fn drop(&mut self) {
         // Covers a scope whose future was dropped.
-        self.give_up();
+        self.release_all();
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::{Either, select};
 use tokio::sync::oneshot;
 
-use super::pair::Pair;
+use super::pair::KeyHolder;
 use super::{Guard, LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};
@@ -15,25 +15,25 @@ use crate::store::StoreError;
 use sluice_api::claim::MAX_HOLDER_LENGTH;
 
 /// Retry interval while the same holder is waiting for the lock in another process.
-const ELSEWHERE_EVERY: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Locks {
-    pub(super) async fn acquire_pair(
+    pub(super) async fn acquire_lock(
         &self,
-        pair: &Pair<'_>,
+        key_holder: &KeyHolder<'_>,
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<bool, LockError> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let left = || deadline.map(|at| at.saturating_duration_since(Instant::now()));
-        let entry = self.entry(&pair.id);
+        let entry = self.entry(&key_holder.id);
         // Another thread may be acquiring the lock for the same holder.
         let guard = match left() {
             None => Some(entry.lock().await),
             Some(left) if left.is_zero() => entry.try_lock().ok(),
             Some(left) => {
-                let pause = Box::pin(self.client.engine().pause(left));
-                match select(Box::pin(entry.lock()), pause).await {
+                let timer = Box::pin(self.client.engine().sleep(left));
+                match select(Box::pin(entry.lock()), timer).await {
                     Either::Left((guard, _)) => Some(guard),
                     Either::Right(_) => None,
                 }
@@ -45,7 +45,7 @@ impl Locks {
         if guard.as_ref().is_some_and(|it| it.slots.check().is_ok()) {
             // Another process may just have released the lock for this holder. If the read fails,
             // trust the lease.
-            let known = self.granted(pair).await;
+            let known = self.granted(key_holder).await;
             if !matches!(known, Ok(None)) {
                 return Ok(true);
             }
@@ -53,44 +53,49 @@ impl Locks {
         // Drop a lost guard before requesting the lock again.
         *guard = None;
         loop {
-            if self.is_held_elsewhere(pair).await? {
+            if self.is_held_elsewhere(key_holder).await? {
                 return Ok(true);
             }
             match self
-                .ask(pair, timeout.map(|_| left().unwrap_or_default()), hold)
+                .request_lock(
+                    key_holder,
+                    timeout.map(|_| left().unwrap_or_default()),
+                    hold,
+                )
                 .await
             {
                 Ok(slots) => {
-                    *guard = Some(self.watched(&pair.id, slots, hold));
+                    *guard = Some(self.spawn_watcher(&key_holder.id, slots, hold));
                     return Ok(true);
                 }
                 Err(AcquireError::Timeout { .. }) => return Ok(false),
-                Err(AcquireError::Missing { .. }) if self.create(pair).await? => {}
+                Err(AcquireError::Missing { .. }) if self.create(key_holder).await? => {}
                 // The same holder is waiting for the lock in another process, with different
                 // timeouts.
                 Err(AcquireError::IdConflict { .. }) => {
                     if left().is_some_and(|left| left.is_zero()) {
                         return Ok(false);
                     }
-                    self.client.engine().pause(ELSEWHERE_EVERY).await;
+                    self.client.engine().sleep(RETRY_INTERVAL).await;
                 }
-                Err(error) => return Err(pair.failed(error)),
+                Err(error) => return Err(key_holder.failed(error)),
             }
         }
     }
 
     /// Requests the lock.
-    async fn ask(
+    async fn request_lock(
         &self,
-        pair: &Pair<'_>,
+        key_holder: &KeyHolder<'_>,
         timeout: Option<Duration>,
         hold: Option<Duration>,
     ) -> Result<Slots, AcquireError> {
         // Do not bind the claim to the pod: the lock must expire if this process exits.
         let request = self.client.request().no_pod();
-        let mut request = request.lock(&pair.lock).id(&pair.id);
+        let mut request = request.lock(&key_holder.lock).id(&key_holder.id);
         request = request.holder(
-            pair.holder
+            key_holder
+                .holder
                 .chars()
                 .take(MAX_HOLDER_LENGTH)
                 .collect::<String>(),
@@ -116,31 +121,31 @@ impl Locks {
     }
 
     /// Creates a missing lock if there is a template. Returns whether to request the lock again.
-    async fn create(&self, pair: &Pair<'_>) -> Result<bool, LockError> {
+    async fn create(&self, key_holder: &KeyHolder<'_>) -> Result<bool, LockError> {
         let Some(template) = &self.template else {
             return Ok(false);
         };
-        let (lock, template) = (pair.lock.clone(), template.clone());
+        let (lock, template) = (key_holder.lock.clone(), template.clone());
         let created = self
-            .sent(|store| async move { store.create_lock(&lock, &template).await })
+            .call_store(|store| async move { store.create_lock(&lock, &template).await })
             .await;
         match created {
             Ok(()) | Err(StoreError::Exists(_)) => Ok(true),
-            Err(StoreError::Forbidden(why)) => Err(pair.failed(AcquireError::Forbidden(why))),
-            Err(error) => Err(pair.failed(AcquireError::Unavailable(error.to_string()))),
+            Err(StoreError::Forbidden(why)) => Err(key_holder.failed(AcquireError::Forbidden(why))),
+            Err(error) => Err(key_holder.failed(AcquireError::Unavailable(error.to_string()))),
         }
     }
 
     /// Spawns a task that drops the guard when the lock is lost or its hold timeout expires. The
     /// claim also carries the timeout, in whole seconds, in case this process exits first.
-    fn watched(&self, id: &str, slots: Slots, hold: Option<Duration>) -> Guard {
-        let (watched, unwatched) = oneshot::channel();
+    fn spawn_watcher(&self, id: &str, slots: Slots, hold: Option<Duration>) -> Guard {
+        let (stop, stopped) = oneshot::channel();
         let (lost, uid) = (slots.lost(), slots.uid());
         let (held, id) = (Arc::downgrade(&self.held), id.to_owned());
         self.client.engine().spawn(async move {
             tokio::select! {
                 biased;
-                _ = unwatched => return,
+                _ = stopped => return,
                 _ = lost => {}
                 () = sleep(hold) => {}
             }
@@ -155,12 +160,12 @@ impl Locks {
         });
         Guard {
             slots,
-            _watched: watched,
+            _stop_watcher: stop,
         }
     }
 
     /// Returns whether the same holder has the lock in another process.
-    async fn is_held_elsewhere(&self, pair: &Pair<'_>) -> Result<bool, LockError> {
-        Ok(self.granted(pair).await?.is_some())
+    async fn is_held_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<bool, LockError> {
+        Ok(self.granted(key_holder).await?.is_some())
     }
 }

@@ -28,7 +28,7 @@ use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
 use error::unknown;
-use pair::Pair;
+use pair::KeyHolder;
 
 /// Default idle time, in seconds, after which a lock created on demand is deleted. The template can
 /// override it.
@@ -134,7 +134,7 @@ type Entry = AsyncMutex<Option<Guard>>;
 struct Guard {
     slots: Slots,
     /// Dropping this stops the task that watches for the loss of the lock.
-    _watched: oneshot::Sender<()>,
+    _stop_watcher: oneshot::Sender<()>,
 }
 
 impl Client {
@@ -186,7 +186,7 @@ impl Locks {
     }
 
     /// Removes an entry if it is no longer in use.
-    fn tidy(&self, id: &str, entry: Arc<Entry>) {
+    fn remove_if_unused(&self, id: &str, entry: Arc<Entry>) {
         let mut held = self.held();
         // One reference is in the table, and the other is `entry`.
         let unused = Arc::strong_count(&entry) <= 2;
@@ -196,27 +196,32 @@ impl Locks {
     }
 
     /// Returns this holder's claim if it is granted.
-    async fn granted(&self, pair: &Pair<'_>) -> Result<Option<ClaimVersion>, LockError> {
-        let id = pair.id.clone();
-        let found = self.sent(|store| async move { store.get(&id).await }).await;
-        let found = found.map_err(|error| unknown(pair.key, error))?;
+    async fn granted(&self, key_holder: &KeyHolder<'_>) -> Result<Option<ClaimVersion>, LockError> {
+        let id = key_holder.id.clone();
+        let found = self
+            .call_store(|store| async move { store.get(&id).await })
+            .await;
+        let found = found.map_err(|error| unknown(key_holder.key, error))?;
         Ok(found.filter(|claim| claim.status.phase == ClaimPhase::Granted && !claim.is_ending()))
     }
 
     /// Runs a request on the client's I/O thread, because a blocking caller has no runtime.
-    async fn sent<T, F>(&self, request: impl FnOnce(Arc<dyn Store>) -> F) -> Result<T, StoreError>
+    async fn call_store<T, F>(
+        &self,
+        request: impl FnOnce(Arc<dyn Store>) -> F,
+    ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, StoreError>> + Send + 'static,
     {
-        let ended = || StoreError::Unknown("the client's I/O thread has stopped".to_owned());
-        let answer = self.client.engine().ask(request).await;
-        answer.unwrap_or_else(|| Err(ended()))
+        let stopped = || StoreError::Unknown("the client's I/O thread has stopped".to_owned());
+        let response = self.client.engine().call_store(request).await;
+        response.unwrap_or_else(|| Err(stopped()))
     }
 
     async fn back_off(&self) {
-        let pause = self.client.engine().store().look_pause();
-        self.client.engine().pause(pause).await;
+        let delay = self.client.engine().store().look_pause();
+        self.client.engine().sleep(delay).await;
     }
 }
 
@@ -229,36 +234,36 @@ impl LockManager for Locks {
         acquire_timeout: Option<Duration>,
         hold_timeout: Option<Duration>,
     ) -> Result<bool, LockError> {
-        let pair = Pair::new(key, holder);
+        let key_holder = KeyHolder::new(key, holder);
         let acquired = self
-            .acquire_pair(&pair, acquire_timeout, hold_timeout)
+            .acquire_lock(&key_holder, acquire_timeout, hold_timeout)
             .await;
         if !matches!(acquired, Ok(true)) {
-            let entry = self.entry(&pair.id);
-            self.tidy(&pair.id, entry);
+            let entry = self.entry(&key_holder.id);
+            self.remove_if_unused(&key_holder.id, entry);
         }
         acquired
     }
 
     async fn release(&self, key: &str, holder: &str) -> Result<(), LockError> {
-        let pair = Pair::new(key, holder);
-        let released = self.release_pair(&pair).await;
-        let entry = self.entry(&pair.id);
-        self.tidy(&pair.id, entry);
+        let key_holder = KeyHolder::new(key, holder);
+        let released = self.release_lock(&key_holder).await;
+        let entry = self.entry(&key_holder.id);
+        self.remove_if_unused(&key_holder.id, entry);
         released
     }
 
     async fn is_locked(&self, key: &str) -> Result<bool, LockError> {
-        Ok(self.look(key).await?.held > 0)
+        Ok(self.read_lock(key).await?.held > 0)
     }
 
     async fn is_lock_holder(&self, key: &str, holder: &str) -> Result<bool, LockError> {
-        let pair = Pair::new(key, holder);
-        let own = self.held().get(&pair.id).cloned().and_then(|entry| {
+        let key_holder = KeyHolder::new(key, holder);
+        let own = self.held().get(&key_holder.id).cloned().and_then(|entry| {
             let guard = entry.try_lock().ok()?;
             guard.as_ref().map(|guard| guard.slots.check().is_ok())
         });
-        match (own, self.granted(&pair).await) {
+        match (own, self.granted(&key_holder).await) {
             (Some(false), _) => Ok(false),
             (_, Ok(claim)) => Ok(claim.is_some()),
             // The read failed, but the lease has not expired, so the lock is still held.
@@ -269,7 +274,7 @@ impl LockManager for Locks {
 
     async fn wait_for(&self, key: &str, timeout: Option<Duration>) -> Result<bool, LockError> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let first = self.look(key).await?;
+        let first = self.read_lock(key).await?;
         let mut now = first.clone();
         loop {
             let same = now.tokens.iter().any(|token| first.tokens.contains(token));
@@ -280,7 +285,7 @@ impl LockManager for Locks {
                 return Ok(false);
             }
             self.back_off().await;
-            now = self.look(key).await?;
+            now = self.read_lock(key).await?;
         }
     }
 }

@@ -10,7 +10,7 @@ use sluice_api::key::QualifiedKey;
 const HASHED: &str = "sha256:";
 
 /// A key and a holder, with the lock and claim name derived from them.
-pub(super) struct Pair<'a> {
+pub(super) struct KeyHolder<'a> {
     pub(super) key: &'a str,
     pub(super) holder: &'a str,
     /// Key of the lock.
@@ -19,7 +19,7 @@ pub(super) struct Pair<'a> {
     pub(super) id: String,
 }
 
-impl<'a> Pair<'a> {
+impl<'a> KeyHolder<'a> {
     pub(super) fn new(key: &'a str, holder: &'a str) -> Self {
         let lock = lock_of(key);
         // The length prefix distinguishes (`a`, `bc`) from (`ab`, `c`).
@@ -104,10 +104,10 @@ mod tests {
             ("1:a", "b"),
             ("a", ""),
         ]
-        .map(|(key, holder)| Pair::new(key, holder).id);
+        .map(|(key, holder)| KeyHolder::new(key, holder).id);
         let unique: std::collections::BTreeSet<&String> = ids.iter().collect();
         assert_eq!(unique.len(), ids.len());
         assert!(ids.iter().all(|id| id.len() <= 253));
-        assert_eq!(Pair::new("a", "b").id, Pair::new("a", "b").id);
+        assert_eq!(KeyHolder::new("a", "b").id, KeyHolder::new("a", "b").id);
     }
 }

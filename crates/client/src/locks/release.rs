@@ -4,17 +4,17 @@
 use std::time::{Duration, Instant};
 
 use super::error::unknown;
-use super::pair::{Pair, lock_of};
+use super::pair::{KeyHolder, lock_of};
 use super::{LockError, Locks};
 use crate::data::{Found, HeldBy, Loss, Wanted};
 use crate::store::{StoreError, why};
 
 /// How long a release waits for the lock's status to reflect it.
-const FREED_WITHIN: Duration = Duration::from_secs(10);
+const RELEASE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Locks {
-    pub(super) async fn release_pair(&self, pair: &Pair<'_>) -> Result<(), LockError> {
-        let entry = self.held().get(&pair.id).cloned();
+    pub(super) async fn release_lock(&self, key_holder: &KeyHolder<'_>) -> Result<(), LockError> {
+        let entry = self.held().get(&key_holder.id).cloned();
         let guard = match &entry {
             Some(entry) => entry.try_lock().ok().and_then(|mut guard| guard.take()),
             None => None,
@@ -22,66 +22,70 @@ impl Locks {
         let tokens = match guard {
             Some(guard) => {
                 if let Err(loss) = guard.slots.check() {
-                    return Err(self.not_holder(pair, &lost_words(&loss)).await);
+                    return Err(self.not_holder(key_holder, &describe_loss(&loss)).await);
                 }
                 let hold = guard.slots.hold();
-                let tokens = hold.map(|hold| hold.grant(|it| it.known_by.clone()));
+                let tokens = hold.map(|hold| hold.grant(|it| it.recorded_tokens.clone()));
                 let released = guard.slots.release().await;
-                released.map_err(|error| unknown(pair.key, error))?;
+                released.map_err(|error| unknown(key_holder.key, error))?;
                 tokens.unwrap_or_default()
             }
-            None => self.release_elsewhere(pair).await?,
+            None => self.release_elsewhere(key_holder).await?,
         };
-        self.see_freed(pair, tokens).await
+        self.wait_until_freed(key_holder, tokens).await
     }
 
     /// Releases a lock that the same holder acquired in another process, and returns its tokens.
-    async fn release_elsewhere(&self, pair: &Pair<'_>) -> Result<Vec<i64>, LockError> {
-        let Some(claim) = self.granted(pair).await? else {
-            return Err(self.not_holder(pair, "it has no granted claim").await);
+    async fn release_elsewhere(&self, key_holder: &KeyHolder<'_>) -> Result<Vec<i64>, LockError> {
+        let Some(claim) = self.granted(key_holder).await? else {
+            return Err(self.not_holder(key_holder, "it has no granted claim").await);
         };
         let at = claim.at();
         let released = self
-            .sent(|store| async move { store.release(&at).await })
+            .call_store(|store| async move { store.release(&at).await })
             .await;
         match released {
             Ok(_) => Ok(claim.status.grants.iter().map(|it| it.token).collect()),
-            Err(StoreError::NotFound(_)) => {
-                Err(self.not_holder(pair, "its claim no longer exists").await)
-            }
-            Err(error) => Err(unknown(pair.key, error)),
+            Err(StoreError::NotFound(_)) => Err(self
+                .not_holder(key_holder, "its claim no longer exists")
+                .await),
+            Err(error) => Err(unknown(key_holder.key, error)),
         }
     }
 
     /// Returns a [`LockError::NotHolder`] that names the current holder, if known.
-    async fn not_holder(&self, pair: &Pair<'_>, detail: &str) -> LockError {
-        match self.held_by(pair.key).await.ok().flatten() {
-            Some(held_by) => pair.not_holder(
+    async fn not_holder(&self, key_holder: &KeyHolder<'_>, detail: &str) -> LockError {
+        match self.held_by(key_holder.key).await.ok().flatten() {
+            Some(held_by) => key_holder.not_holder(
                 &format!("{detail}; the current holder is {held_by}"),
                 Some(held_by.who),
             ),
-            None => pair.not_holder(detail, None),
+            None => key_holder.not_holder(detail, None),
         }
     }
 
     /// Returns the holder of a lock, including its description if that is readable.
     pub(super) async fn held_by(&self, key: &str) -> Result<Option<HeldBy>, LockError> {
-        let found = self.look(key).await?;
+        let found = self.read_lock(key).await?;
         let Some(mut held_by) = found.holders.into_iter().next() else {
             return Ok(None);
         };
-        let told = self.sent(|store| async move {
-            why::own_words(store.as_ref(), &mut held_by).await;
+        let described = self.call_store(|store| async move {
+            why::load_description(store.as_ref(), &mut held_by).await;
             Ok(Some(held_by))
         });
-        told.await.map_err(|error| unknown(key, error))
+        described.await.map_err(|error| unknown(key, error))
     }
 
     /// Waits until none of these tokens is held.
-    async fn see_freed(&self, pair: &Pair<'_>, tokens: Vec<i64>) -> Result<(), LockError> {
-        let end = Instant::now() + FREED_WITHIN;
-        while Instant::now() < end {
-            match self.look(pair.key).await {
+    async fn wait_until_freed(
+        &self,
+        key_holder: &KeyHolder<'_>,
+        tokens: Vec<i64>,
+    ) -> Result<(), LockError> {
+        let deadline = Instant::now() + RELEASE_VISIBLE_TIMEOUT;
+        while Instant::now() < deadline {
+            match self.read_lock(key_holder.key).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
                 // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
@@ -92,23 +96,24 @@ impl Locks {
     }
 
     /// Reads the state of a lock. A lock that does not exist is free.
-    pub(super) async fn look(&self, key: &str) -> Result<Found, LockError> {
+    pub(super) async fn read_lock(&self, key: &str) -> Result<Found, LockError> {
         let wanted = [Wanted {
             lock: true,
             key: lock_of(key),
         }];
-        let statuses = self.sent(|store| async move { Ok(store.limit_statuses(&wanted).await) });
+        let statuses =
+            self.call_store(|store| async move { Ok(store.limit_statuses(&wanted).await) });
         match statuses.await.unwrap_or_default().pop() {
             Some(status) if status.missing => Ok(Found::default()),
             Some(status) => {
-                let hidden = "permission denied, or the server is not responding";
-                status.found.ok_or_else(|| unknown(key, hidden))
+                let cause = "permission denied, or the server is not responding";
+                status.found.ok_or_else(|| unknown(key, cause))
             }
             None => Err(unknown(key, "the server returned no status")),
         }
     }
 }
 
-fn lost_words(loss: &Loss) -> String {
+fn describe_loss(loss: &Loss) -> String {
     format!("it lost the lock: {loss}")
 }

@@ -10,23 +10,23 @@ use sluice_api::Decay;
 use crate::data::Stamp;
 
 /// A limit with enough slots is divided into at most this many allotments.
-const PARTS_OF_LIMIT: u32 = 64;
+const ALLOTMENTS_PER_LIMIT: u32 = 64;
 /// An allotment has at most the limit's slots divided by this.
-const LEAST_PARTS: u32 = 4;
+const MIN_ALLOTMENTS: u32 = 4;
 /// An allotment that is sized by [`REFILLS_TAKE_WITHIN_SECONDS`] has at most the limit's slots
 /// divided by this.
-const LEAST_TIMED_PARTS: u32 = 8;
+const MIN_TIMED_ALLOTMENTS: u32 = 8;
 /// An allotment should refill one take in this time. Otherwise it would expire as idle between two
 /// takes.
 const REFILLS_TAKE_WITHIN_SECONDS: u64 = 2;
 /// A limit that refills fewer slots per second has no allotments, because a claim for each take is
 /// cheap enough.
-const LEAST_RATE: u64 = 5;
+const MIN_RATE: u64 = 5;
 /// The controller rounds an allotment's refill down to whole slots per period. The loss must not
 /// exceed the refill divided by this.
 const ROUNDING_LOSS_MAX: u64 = 10;
 /// A bucket starts a new measurement after this time, so that a clock adjustment has only a short effect.
-const COUNTS_FROM: Duration = Duration::from_secs(1);
+const REBASE_AFTER: Duration = Duration::from_secs(1);
 
 /// The free slots of an allotment. Amounts are in *units*: a slot has one unit per nanosecond of
 /// the refill period, so that no fraction is lost.
@@ -43,10 +43,10 @@ pub(super) struct Bucket {
 
 /// Returns the size in slots of an allotment that serves takes of this size, or `None` if there is
 /// no suitable size.
-pub(super) fn part_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
+pub(super) fn allotment_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32> {
     let refill = u64::try_from(decay.slots).ok()?;
     let seconds = u64::try_from(decay.per_seconds).ok()?;
-    if refill.checked_div(seconds)? < LEAST_RATE {
+    if refill.checked_div(seconds)? < MIN_RATE {
         return None;
     }
     let slots = u64::from(limit_slots);
@@ -54,11 +54,11 @@ pub(super) fn part_size(limit_slots: u32, decay: Decay, take: u32) -> Option<u32
         .saturating_mul(slots * seconds)
         .div_ceil(refill * REFILLS_TAKE_WITHIN_SECONDS);
     let timed = u32::try_from(timed).unwrap_or(u32::MAX);
-    let least = (limit_slots / PARTS_OF_LIMIT)
-        .max(timed.min(limit_slots / LEAST_TIMED_PARTS))
+    let minimum = (limit_slots / ALLOTMENTS_PER_LIMIT)
+        .max(timed.min(limit_slots / MIN_TIMED_ALLOTMENTS))
         .max(take)
         .max(1);
-    (least..=limit_slots / LEAST_PARTS).find(|size| {
+    (minimum..=limit_slots / MIN_ALLOTMENTS).find(|size| {
         let exact = u64::from(*size) * refill;
         exact % slots * ROUNDING_LOSS_MAX <= exact
     })
@@ -85,7 +85,7 @@ impl Bucket {
     /// Brings the bucket up to date, and returns the number of whole slots that are free.
     pub(super) fn free(&mut self, now: Stamp) -> u32 {
         let used = self.used(now);
-        if used == 0 || now.at_most_since(self.since) >= COUNTS_FROM {
+        if used == 0 || now.at_most_since(self.since) >= REBASE_AFTER {
             self.used = used;
             self.since = now;
         }

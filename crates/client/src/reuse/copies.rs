@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::claim::Slots;
-use crate::data::Belief;
+use crate::data::LeaseState;
 use crate::hold::Hold;
 
 /// One copy of a pooled claim.
 #[derive(Debug)]
 pub(crate) struct ReusedClaim {
     pool: Arc<str>,
-    claim: Arc<Shared>,
+    claim: Arc<SharedClaim>,
     /// The index of this copy.
-    place: usize,
+    index: usize,
 }
 
 /// The state shared by all copies of a claim.
 #[derive(Debug)]
-struct Shared {
+struct SharedClaim {
     hold: Arc<Hold>,
     uid: String,
     /// The claim's guard. Dropping it releases the claim.
@@ -35,22 +35,22 @@ struct Shared {
 
 impl ReusedClaim {
     /// Splits a granted claim into its copies.
-    pub(super) fn all_of(pool: &Arc<str>, hold: Arc<Hold>, slots: Slots) -> Vec<Self> {
+    pub(super) fn split(pool: &Arc<str>, hold: Arc<Hold>, slots: Slots) -> Vec<Self> {
         let copies = hold.grant(|it| it.copies).max(1);
-        let claim = Arc::new(Shared {
+        let claim = Arc::new(SharedClaim {
             uid: hold.uid(),
             hold,
             slots,
             used: AtomicU32::new(0),
             copies: AtomicU32::new(copies),
         });
-        let places = (0..copies).filter_map(|place| usize::try_from(place).ok());
-        let copy = |place| Self {
+        let indices = (0..copies).filter_map(|index| usize::try_from(index).ok());
+        let copy = |index| Self {
             pool: Arc::clone(pool),
             claim: Arc::clone(&claim),
-            place,
+            index,
         };
-        places.map(copy).collect()
+        indices.map(copy).collect()
     }
 
     pub(super) fn pool(&self) -> &Arc<str> {
@@ -67,8 +67,8 @@ impl ReusedClaim {
         &self.claim.uid
     }
 
-    pub(super) fn place(&self) -> usize {
-        self.place
+    pub(super) fn index(&self) -> usize {
+        self.index
     }
 
     /// Returns the number of copies that the controller has recalled.
@@ -84,7 +84,7 @@ impl ReusedClaim {
         let copies = self.claim.copies.load(Ordering::Acquire);
         let used = self.claim.used.load(Ordering::Acquire);
         used.saturating_add(copies) <= hold.grant(|it| it.uses)
-            && hold.belief() == Some(Belief::Held)
+            && hold.lease_state() == Some(LeaseState::Held)
             && self.surplus() == 0
     }
 
@@ -100,7 +100,7 @@ impl Drop for ReusedClaim {
     fn drop(&mut self) {
         let before = self.claim.copies.fetch_sub(1, Ordering::AcqRel);
         if before > 1 {
-            self.claim.slots.keep(before.saturating_sub(1));
+            self.claim.slots.reduce_copies(before.saturating_sub(1));
         }
     }
 }

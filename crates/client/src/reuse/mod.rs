@@ -39,56 +39,56 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::claim::{AcquireRequest, PendingAcquire, Recalled, Slots, begin};
+use crate::claim::{AcquireRequest, PendingAcquire, RecallCallback, Slots, begin};
 use crate::data::{AcquireError, Plan, SeededBug, locked};
-use crate::engine::{DrainReport, Engine, does_io};
-use crate::hold::{EventKind, Hold, Intent, Lent, Under};
+use crate::engine::{DrainReport, Engine, is_io_thread};
+use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
 
 use copies::ReusedClaim;
-pub(crate) use owed::{KnownLimit, Owed, Spend};
+pub(crate) use owed::{KnownLimit, RateDebt, Spend};
 use rate::Rates;
-use shelf::{ClaimOrder, PoolScope, Put};
+use shelf::{Checkin, PendingClaim, PoolScope};
 
 /// After an order has been pending for this long, idle claims on the same limits are evicted.
-const MAKE_WAY_AFTER: Duration = Duration::from_millis(20);
+const EVICT_AFTER: Duration = Duration::from_millis(20);
 /// How often a pending order checks whether it is still needed. It is cancelled after two
 /// consecutive negative checks.
-const ORDERS_LOOK_EVERY: Duration = Duration::from_millis(100);
+const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often to check for claims that have been idle for too long.
-const IDLE_LOOK_EVERY: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long dropping a client's last handle waits for the release of idle claims.
-const RETURNED_WITHIN: Duration = Duration::from_millis(500);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Delivers a claim to a waiting acquisition.
 type ReplyTo = oneshot::Sender<Result<ReusedClaim, AcquireError>>;
 
-type Shelf = shelf::Shelf<ReusedClaim, ReplyTo, Arc<Plan>>;
+type ClaimPools = shelf::ClaimPools<ReusedClaim, ReplyTo, Arc<Plan>>;
 /// The result of checking out a claim.
-pub(crate) type Offer = shelf::Offer<ReusedClaim>;
+pub(crate) type Checkout = shelf::Checkout<ReusedClaim>;
 
 /// A client's pooled claims and rate allotments. It lives as long as the client, a task that needs
 /// it, or a guard that borrows a pooled claim.
-pub(crate) struct Kept {
+pub(crate) struct ReuseCache {
     engine: Arc<Engine>,
     /// The pooled claims.
-    shelf: Mutex<Shelf>,
+    pools: Mutex<ClaimPools>,
     /// The rate allotments.
     rates: Rates,
     /// Set when the last client handle is dropped, after which no claims are retained.
-    keeps_nothing: AtomicBool,
+    is_disabled: AtomicBool,
     /// Whether the idle reaper task is running.
-    looks_for_idle: AtomicBool,
+    reaper_running: AtomicBool,
 }
 
-impl Kept {
+impl ReuseCache {
     /// Creates an empty cache.
     pub(crate) fn new(engine: Arc<Engine>) -> Arc<Self> {
         Arc::new(Self {
             engine,
-            shelf: Mutex::default(),
+            pools: Mutex::default(),
             rates: Rates::default(),
-            keeps_nothing: AtomicBool::new(false),
-            looks_for_idle: AtomicBool::new(false),
+            is_disabled: AtomicBool::new(false),
+            reaper_running: AtomicBool::new(false),
         })
     }
 
@@ -99,26 +99,26 @@ impl Kept {
 
     /// Closes the client and waits for all acquisitions to finish, for at most `within`.
     pub(crate) async fn drain(self: &Arc<Self>, within: Duration) -> DrainReport {
-        let kept = Arc::clone(self);
-        let release_idle = move || drop(kept.release_idle());
+        let cache = Arc::clone(self);
+        let release_idle = move || drop(cache.release_idle());
         self.engine.drain(within, release_idle).await
     }
 
     /// Blocking version of [`ReuseCache::drain`].
     pub(crate) fn drain_blocking(self: &Arc<Self>, within: Duration) -> DrainReport {
-        let kept = Arc::clone(self);
-        let release_idle = move || drop(kept.release_idle());
+        let cache = Arc::clone(self);
+        let release_idle = move || drop(cache.release_idle());
         self.engine.drain_blocking(within, release_idle)
     }
 
-    fn shelf(&self) -> MutexGuard<'_, Shelf> {
-        locked(&self.shelf)
+    fn pools(&self) -> MutexGuard<'_, ClaimPools> {
+        locked(&self.pools)
     }
 
     /// Tries to check out a pooled claim for `plan`.
-    pub(crate) fn ask(&self, plan: &Plan) -> Offer {
+    pub(crate) fn check_out(&self, plan: &Plan) -> Checkout {
         let Some(pool) = plan.pool.as_deref() else {
-            return Offer::Own;
+            return Checkout::Dedicated;
         };
         let scope = || {
             let wanted = plan.wanted().into_iter();
@@ -127,67 +127,67 @@ impl Kept {
                 priority: plan.spec.priority.unwrap_or(0),
             }
         };
-        self.shelf()
-            .ask(pool, scope, self.engine.now(), ReusedClaim::is_usable)
+        self.pools()
+            .check_out(pool, scope, self.engine.now(), ReusedClaim::is_usable)
     }
 
     /// Completes an acquisition immediately with a pooled claim.
     pub(crate) fn lend(
         self: &Arc<Self>,
-        kept: ReusedClaim,
-        shown: String,
+        copy: ReusedClaim,
+        description: String,
     ) -> Result<PendingAcquire, AcquireError> {
         let hold = Arc::new(Hold::unnamed(self.engine.clock()));
-        match self.engine.count(&hold) {
-            Ok(task) => self.hand_to(&hold, task, kept, shown, Duration::ZERO),
+        match self.engine.track_task(&hold) {
+            Ok(task) => self.attach(&hold, task, copy, description, Duration::ZERO),
             Err(error) => {
-                self.put_back(kept);
+                self.check_in_used(copy);
                 return Err(error);
             }
         }
-        let slots = Slots::of(hold, Arc::clone(&self.engine));
-        Ok(PendingAcquire::held_already(slots))
+        let slots = Slots::new(hold, Arc::clone(&self.engine));
+        Ok(PendingAcquire::ready(slots))
     }
 
     /// Attaches a pooled claim to an acquisition, which then holds its slots.
-    fn hand_to(
+    fn attach(
         self: &Arc<Self>,
         hold: &Arc<Hold>,
         task: u64,
-        kept: ReusedClaim,
-        shown: String,
+        copy: ReusedClaim,
+        description: String,
         waited: Duration,
     ) {
         if !self.engine.has_bug(SeededBug::UseNotRecorded) {
-            self.engine.record.begin_use(kept.uid());
+            self.engine.idle_claims.begin_use(copy.uid());
         }
-        let claim = Arc::clone(kept.hold());
+        let claim = Arc::clone(copy.hold());
         let events = Arc::clone(self.engine.events());
-        let event = events.emit(claim.name(), Some(kept.uid()), &shown, || {
+        let event = events.emit(claim.name(), Some(copy.uid()), &description, || {
             EventKind::Acquired { waited }
         });
         hold.set_acquired_event(event);
-        let lent = Lent {
-            under: Under::Claim {
-                later: kept.use_once(),
-                place: kept.place(),
+        let inline = InlineGuard {
+            backing: BackingClaim::Claim {
+                uses_left: copy.use_once(),
+                index: copy.index(),
                 hold: claim,
             },
-            shown,
+            description,
             since: self.engine.now(),
             events,
         };
         let lender = Arc::clone(self);
-        hold.begin_lent(lent, move |intent| {
-            lender.end_use(kept, intent);
-            lender.engine.uncount(task);
+        hold.begin_inline(inline, move |intent| {
+            lender.end_use(copy, intent);
+            lender.engine.untrack_task(task);
         });
     }
 
     /// Orders claims until the pending orders cover the demand.
     fn order(self: &Arc<Self>, pool: &Arc<str>) {
         loop {
-            let ordered = self.shelf().order(pool, self.engine.now());
+            let ordered = self.pools().order(pool, self.engine.now());
             let Some(ordered) = ordered else { return };
             self.engine
                 .spawn(fetch(Arc::clone(self), Arc::clone(pool), ordered));
@@ -205,25 +205,25 @@ impl Kept {
         match claim {
             Ok((Some(hold), slots)) => {
                 let uses = hold.grant(|it| it.uses);
-                let copies = ReusedClaim::all_of(pool, hold, slots);
-                let mut shelf = self.shelf();
-                shelf.came(pool, order, copies.len(), self.engine.now());
+                let copies = ReusedClaim::split(pool, hold, slots);
+                let mut pools = self.pools();
+                pools.on_granted(pool, order, copies.len(), self.engine.now());
                 if uses == 1 {
-                    shelf.note_plain(pool, self.engine.now());
+                    pools.mark_single_use(pool, self.engine.now());
                 }
-                drop(shelf);
+                drop(pools);
                 let is_new = !self.engine.has_bug(SeededBug::GrantReleasedUnused);
-                for kept in copies {
-                    self.put(kept, is_new);
+                for copy in copies {
+                    self.check_in(copy, is_new);
                 }
             }
             // Unreachable: every non-empty acquisition has a claim.
-            Ok((None, _)) => self.shelf().end_order(pool, order),
+            Ok((None, _)) => self.pools().end_order(pool, order),
             Err(error) => {
-                let failed = self.shelf().fail_order(pool, order, !error.is_retryable());
-                for waits in failed {
+                let failed = self.pools().fail_order(pool, order, !error.is_retryable());
+                for waiter in failed {
                     // The caller may be gone by now.
-                    let _ = waits.send(Err(error.clone()));
+                    let _ = waiter.send(Err(error.clone()));
                 }
             }
         }
@@ -231,38 +231,38 @@ impl Kept {
     }
 
     /// Returns a copy to its pool after use.
-    fn put_back(self: &Arc<Self>, kept: ReusedClaim) {
-        self.put(kept, false);
+    fn check_in_used(self: &Arc<Self>, copy: ReusedClaim) {
+        self.check_in(copy, false);
     }
 
     /// Passes an unused copy to the next waiter, retains it as idle, or releases it.
-    fn put(self: &Arc<Self>, mut kept: ReusedClaim, is_new: bool) {
-        let pool = Arc::clone(kept.pool());
+    fn check_in(self: &Arc<Self>, mut copy: ReusedClaim, is_new: bool) {
+        let pool = Arc::clone(copy.pool());
         loop {
-            let ends = self.engine.is_closed() || self.keeps_nothing.load(Ordering::Acquire);
-            let keeps = kept.is_usable() && !ends;
-            let hold = Arc::clone(kept.hold());
-            let put = if is_new {
-                Shelf::put_granted
+            let is_closing = self.engine.is_closed() || self.is_disabled.load(Ordering::Acquire);
+            let reusable = copy.is_usable() && !is_closing;
+            let hold = Arc::clone(copy.hold());
+            let check_in = if is_new {
+                ClaimPools::check_in_granted
             } else {
-                Shelf::put
+                ClaimPools::check_in
             };
-            let put = put(&mut self.shelf(), &pool, kept, keeps, self.engine.now());
-            match put {
-                Put::Next(waits, next) => match waits.send(Ok(next)) {
+            let check_in = check_in(&mut self.pools(), &pool, copy, reusable, self.engine.now());
+            match check_in {
+                Checkin::Next(waiter, next) => match waiter.send(Ok(next)) {
                     // The waiter has just given up.
-                    Err(Ok(back)) => kept = back,
+                    Err(Ok(back)) => copy = back,
                     Ok(()) | Err(Err(_)) => return,
                 },
-                Put::Kept => {
+                Checkin::Idle => {
                     // The controller may have recalled the claim just before it became idle.
                     if hold.allowed() < u32::MAX {
                         self.recall(&hold);
                     }
-                    return self.look_for_idle();
+                    return self.spawn_idle_reaper();
                 }
-                Put::Leaves(kept) => {
-                    drop(kept);
+                Checkin::Release(copy) => {
+                    drop(copy);
                     // Any acquisition that was waiting for this copy needs a replacement.
                     return self.order(&pool);
                 }
@@ -271,25 +271,25 @@ impl Kept {
     }
 
     /// Handles the drop of a guard that borrowed a pooled claim.
-    fn end_use(self: &Arc<Self>, kept: ReusedClaim, intent: Intent) {
+    fn end_use(self: &Arc<Self>, copy: ReusedClaim, intent: Intent) {
         if matches!(intent, Intent::Detach | Intent::Yield) {
             // The application may still be using the slots, so the claim stays marked as in use.
-            kept.hold().intend(intent);
+            copy.hold().set_intent(intent);
         } else {
-            self.engine.record.end_use(kept.uid());
+            self.engine.idle_claims.end_use(copy.uid());
         }
-        self.put_back(kept);
+        self.check_in_used(copy);
     }
 
     /// Returns the recall callback for a claim ordered with `plan`.
-    fn when_recalled(self: &Arc<Self>, plan: &Arc<Plan>) -> Recalled {
-        let (kept, plan) = (Arc::downgrade(self), Arc::clone(plan));
+    fn recall_callback(self: &Arc<Self>, plan: &Arc<Plan>) -> RecallCallback {
+        let (cache, plan) = (Arc::downgrade(self), Arc::clone(plan));
         Box::new(move |hold| {
             // If the cache is gone, there is nothing to release.
-            let Some(kept) = kept.upgrade() else { return };
-            kept.recall(hold);
+            let Some(cache) = cache.upgrade() else { return };
+            cache.recall(hold);
             if hold.is_recalled() {
-                kept.look_for_surplus(&plan);
+                cache.release_surplus(&plan);
             }
         })
     }
@@ -297,70 +297,70 @@ impl Kept {
     /// Handles a recall by immediately releasing the claim's surplus idle copies.
     fn recall(&self, hold: &Arc<Hold>) {
         let mut surplus = None;
-        let recalled = self.shelf().take_idle(|kept| {
-            if !Arc::ptr_eq(kept.hold(), hold) {
+        let recalled = self.pools().take_idle(|copy| {
+            if !Arc::ptr_eq(copy.hold(), hold) {
                 return false;
             }
-            let left = surplus.get_or_insert_with(|| kept.surplus());
-            let goes = *left > 0;
+            let left = surplus.get_or_insert_with(|| copy.surplus());
+            let is_surplus = *left > 0;
             *left = left.saturating_sub(1);
-            goes
+            is_surplus
         });
         drop(recalled);
         if hold.is_recalled() {
-            self.recall_part(hold);
+            self.recall_allotment(hold);
         }
     }
 
     /// Releases all idle claims.
     fn release_idle(&self) -> Vec<Arc<Hold>> {
-        let idle = self.shelf().take_idle(|_| true);
-        let idle = idle.iter().map(|kept| Arc::clone(kept.hold()));
-        idle.chain(self.release_parts()).collect()
+        let idle = self.pools().take_idle(|_| true);
+        let idle = idle.iter().map(|copy| Arc::clone(copy.hold()));
+        idle.chain(self.release_allotments()).collect()
     }
 
     /// Releases all idle claims when the last client handle is dropped, and waits briefly because
     /// the process may be about to exit.
     pub(crate) fn release_idle_now(self: &Arc<Self>) {
-        self.keeps_nothing.store(true, Ordering::Release);
+        self.is_disabled.store(true, Ordering::Release);
         let idle = self.release_idle();
-        if idle.is_empty() || does_io() {
+        if idle.is_empty() || is_io_thread() {
             return;
         }
         let (done, all_done) = std::sync::mpsc::sync_channel(1);
         self.engine.spawn(async move {
             for hold in idle {
                 // A claim whose release is not acknowledged expires.
-                let _ = hold.ended().await;
+                let _ = hold.finished().await;
             }
             let _ = done.send(());
         });
-        let _ = all_done.recv_timeout(RETURNED_WITHIN);
+        let _ = all_done.recv_timeout(RELEASE_TIMEOUT);
     }
 
     /// Spawns a task that releases claims that have been idle for too long. It runs until no idle
     /// claims or allotments remain.
-    fn look_for_idle(self: &Arc<Self>) {
-        if self.looks_for_idle.swap(true, Ordering::AcqRel) {
+    fn spawn_idle_reaper(self: &Arc<Self>) {
+        if self.reaper_running.swap(true, Ordering::AcqRel) {
             return;
         }
-        let kept = Arc::downgrade(self);
+        let cache = Arc::downgrade(self);
         self.engine.spawn(async move {
             loop {
-                tokio::time::sleep(IDLE_LOOK_EVERY).await;
-                let Some(kept) = kept.upgrade() else {
+                tokio::time::sleep(IDLE_POLL_INTERVAL).await;
+                let Some(cache) = cache.upgrade() else {
                     return;
                 };
-                let now = kept.engine.now();
-                let old_parts = kept.rate_state().parts.expire(now);
-                drop(old_parts);
-                let mut shelf = kept.shelf();
-                let old = shelf.expire(now);
-                let is_done = shelf.has_no_idle() && kept.rate_state().parts.is_empty();
+                let now = cache.engine.now();
+                let expired_allotments = cache.rate_state().allotments.expire(now);
+                drop(expired_allotments);
+                let mut pools = cache.pools();
+                let old = pools.expire(now);
+                let is_done = pools.has_no_idle() && cache.rate_state().allotments.is_empty();
                 if is_done {
-                    kept.looks_for_idle.store(false, Ordering::Release);
+                    cache.reaper_running.store(false, Ordering::Release);
                 }
-                drop(shelf);
+                drop(pools);
                 drop(old);
                 if is_done {
                     return;
@@ -370,47 +370,49 @@ impl Kept {
     }
 }
 
-impl fmt::Debug for Kept {
+impl fmt::Debug for ReuseCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ReuseCache").field(&self.engine).finish()
     }
 }
 
 /// Acquires the claim for an order from the server.
-async fn fetch(kept: Arc<Kept>, pool: Arc<str>, order: ClaimOrder<Arc<Plan>>) {
+async fn fetch(cache: Arc<ReuseCache>, pool: Arc<str>, order: PendingClaim<Arc<Plan>>) {
     let mut ordered = order.copies;
     let request = AcquireRequest {
-        recalled: Some(kept.when_recalled(&order.plan)),
-        ..AcquireRequest::of(order.plan.copies(ordered))
+        on_recall: Some(cache.recall_callback(&order.plan)),
+        ..AcquireRequest::new(order.plan.copies(ordered))
     };
-    let begun = match begin(&kept.engine, request) {
-        Ok(begun) => begun,
-        Err(error) => return kept.fetched(&pool, order.id, Err(error)),
+    let pending = match begin(&cache.engine, request) {
+        Ok(pending) => pending,
+        Err(error) => return cache.fetched(&pool, order.id, Err(error)),
     };
-    let mut held = std::pin::pin!(begun.held());
+    let mut held = std::pin::pin!(pending.held());
     let mut was_too_many = false;
-    let mut pause = MAKE_WAY_AFTER;
+    let mut interval = EVICT_AFTER;
     loop {
         tokio::select! {
             biased;
-            fetched = &mut held => return kept.fetched(&pool, order.id, fetched),
-            () = tokio::time::sleep(pause) => {}
+            fetched = &mut held => return cache.fetched(&pool, order.id, fetched),
+            () = tokio::time::sleep(interval) => {}
         }
-        let in_the_way = kept.shelf().make_way(&pool);
-        drop(in_the_way);
-        if pause == ORDERS_LOOK_EVERY && ordered > 1 {
+        let evicted = cache.pools().evict_idle(&pool);
+        drop(evicted);
+        if interval == ORDER_POLL_INTERVAL && ordered > 1 {
             // The claim is queued, so it will serve only one acquisition. Each of the others needs
             // its own claim in the queue.
-            kept.shelf().note_scarce(&pool, order.id, kept.engine.now());
+            cache
+                .pools()
+                .mark_contended(&pool, order.id, cache.engine.now());
             ordered = 1;
-            kept.order(&pool);
+            cache.order(&pool);
         }
-        pause = ORDERS_LOOK_EVERY;
-        let mut shelf = kept.shelf();
-        let is_too_many = ordered == 1 && shelf.is_surplus(&pool, order.id, kept.engine.now());
+        interval = ORDER_POLL_INTERVAL;
+        let mut pools = cache.pools();
+        let is_too_many = ordered == 1 && pools.is_surplus(&pool, order.id, cache.engine.now());
         if is_too_many && was_too_many {
             // Returning drops `held`, which cancels the order.
-            return shelf.end_order(&pool, order.id);
+            return pools.end_order(&pool, order.id);
         }
         was_too_many = is_too_many;
     }

@@ -14,15 +14,15 @@ use crate::data::Stamp;
 /// The maximum number of limits with an account.
 const LIMITS_MAX: usize = 1_000;
 /// How long the result of reading a limit is cached.
-const READ_FOR: Duration = Duration::from_secs(60);
+const READ_TTL: Duration = Duration::from_secs(60);
 /// The delay before a failed read is retried.
-const READ_AGAIN: Duration = Duration::from_secs(10);
+const READ_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Repeating a request wastes the slots of its first grant, so after that requests get no discount for this long.
 const DISCOUNT_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The accounts, by limit.
 #[derive(Debug, Default)]
-pub(crate) struct Owed(HashMap<String, Account>);
+pub(crate) struct RateDebt(HashMap<String, Account>);
 
 /// The cached result of reading a limit.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,7 @@ struct Account {
     read_at: Option<Stamp>,
 }
 
-impl Owed {
+impl RateDebt {
     /// Records that a call used this many slots more than were taken for it, or fewer if negative.
     pub(crate) fn spend(&mut self, limit: &str, slots: i64, now: Stamp) -> Spend {
         let is_new = !self.0.contains_key(limit);
@@ -83,7 +83,7 @@ impl Owed {
     /// Returns whether the limit has to be read, because there is no recent result.
     pub(crate) fn is_unread(&self, limit: &str, now: Stamp) -> bool {
         self.0.get(limit).is_none_or(|account| {
-            let valid_for = account.limit.map_or(READ_AGAIN, |_| READ_FOR);
+            let valid_for = account.limit.map_or(READ_RETRY_DELAY, |_| READ_TTL);
             let read_at = account.read_at;
             read_at.is_none_or(|at| now.at_most_since(at) >= valid_for)
         })

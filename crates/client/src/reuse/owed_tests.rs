@@ -23,125 +23,125 @@ const LIMIT: Option<KnownLimit> = Some(KnownLimit {
     }),
 });
 
-fn of_100_slots() -> Owed {
-    let mut owed = Owed::default();
-    assert!(owed.read("llm", LIMIT, NOW) && owed.read("llm", None, NOW));
-    owed
+fn of_100_slots() -> RateDebt {
+    let mut debt = RateDebt::default();
+    assert!(debt.read("llm", LIMIT, NOW) && debt.read("llm", None, NOW));
+    debt
 }
 
-fn acquire(owed: &mut Owed, named: u32, now: Stamp) -> u32 {
-    let took = owed.take("llm", named, now);
-    owed.granted("llm", named, took, now);
+fn acquire(debt: &mut RateDebt, named: u32, now: Stamp) -> u32 {
+    let took = debt.take("llm", named, now);
+    debt.granted("llm", named, took, now);
     took
 }
 
 #[test]
 fn the_next_request_takes_more_or_less() {
-    let mut owed = of_100_slots();
-    owed.spend("llm", 7, NOW);
-    assert_eq!([0; 2].map(|_| acquire(&mut owed, 10, NOW)), [17, 10]);
-    owed.spend("llm", -12, NOW);
-    assert_eq!([0; 3].map(|_| acquire(&mut owed, 10, NOW)), [1, 7, 10]);
-    owed.spend("llm", 150, NOW);
-    assert_eq!([0; 3].map(|_| acquire(&mut owed, 10, NOW)), [100, 70, 10]);
-    assert_eq!(owed.take("other", 10, NOW), 10);
+    let mut debt = of_100_slots();
+    debt.spend("llm", 7, NOW);
+    assert_eq!([0; 2].map(|_| acquire(&mut debt, 10, NOW)), [17, 10]);
+    debt.spend("llm", -12, NOW);
+    assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [1, 7, 10]);
+    debt.spend("llm", 150, NOW);
+    assert_eq!([0; 3].map(|_| acquire(&mut debt, 10, NOW)), [100, 70, 10]);
+    assert_eq!(debt.take("other", 10, NOW), 10);
 }
 
 #[test]
 fn a_limit_that_was_not_read_gives_no_more_than_is_named() {
-    let mut owed = Owed::default();
-    assert_eq!(owed.spend("llm", 5, NOW), Spend::NewLimit);
-    assert!(owed.is_unread("llm", NOW) && owed.has_balance("llm") && !owed.has_balance("other"));
-    assert!(!owed.read("llm", None, NOW));
-    assert_eq!((owed.take("llm", 10, NOW), owed.0["llm"].debt), (10, 5));
-    assert!(!owed.is_unread("llm", NOW) && owed.is_unread("llm", at(10_000)));
-    owed.read("llm", LIMIT, NOW);
-    assert!(!owed.is_unread("llm", at(10_000)) && owed.is_unread("llm", at(60_000)));
+    let mut debt = RateDebt::default();
+    assert_eq!(debt.spend("llm", 5, NOW), Spend::NewLimit);
+    assert!(debt.is_unread("llm", NOW) && debt.has_balance("llm") && !debt.has_balance("other"));
+    assert!(!debt.read("llm", None, NOW));
+    assert_eq!((debt.take("llm", 10, NOW), debt.0["llm"].debt), (10, 5));
+    assert!(!debt.is_unread("llm", NOW) && debt.is_unread("llm", at(10_000)));
+    debt.read("llm", LIMIT, NOW);
+    assert!(!debt.is_unread("llm", at(10_000)) && debt.is_unread("llm", at(60_000)));
 }
 
 #[test]
 fn a_refund_is_worth_only_what_has_not_refilled() {
     for (refunded, requested, takes) in [(0, 0, 20), (500, 500, 70), (0, 500, 70), (0, 800, 100)] {
-        let mut owed = of_100_slots();
-        acquire(&mut owed, 80, NOW);
-        owed.spend("llm", -80, at(refunded));
-        assert_eq!(acquire(&mut owed, 100, at(requested)), takes);
+        let mut debt = of_100_slots();
+        acquire(&mut debt, 80, NOW);
+        debt.spend("llm", -80, at(refunded));
+        assert_eq!(acquire(&mut debt, 100, at(requested)), takes);
     }
 }
 
 #[test]
 fn late_refunds_do_not_count_against_newer_takes() {
-    let mut owed = of_100_slots();
+    let mut debt = of_100_slots();
     for second in 0..5 {
-        acquire(&mut owed, 50, at(second * 1_000));
+        acquire(&mut debt, 50, at(second * 1_000));
     }
     for _ in 0..5 {
-        owed.spend("llm", -50, at(9_000));
-        assert_eq!(acquire(&mut owed, 50, at(9_000)), 50);
+        debt.spend("llm", -50, at(9_000));
+        assert_eq!(acquire(&mut debt, 50, at(9_000)), 50);
     }
-    owed.spend("llm", -50, at(9_000));
-    assert_eq!(acquire(&mut owed, 50, at(9_000)), 1);
+    debt.spend("llm", -50, at(9_000));
+    assert_eq!(acquire(&mut debt, 50, at(9_000)), 1);
 }
 
 #[test]
 fn a_refund_before_the_first_read_expires_too() {
-    let mut owed = Owed::default();
-    acquire(&mut owed, 50, NOW);
-    acquire(&mut owed, 50, at(5_000));
-    owed.spend("llm", -50, at(5_000));
-    owed.read("llm", LIMIT, at(5_000));
-    assert_eq!(acquire(&mut owed, 50, at(5_000)), 50);
+    let mut debt = RateDebt::default();
+    acquire(&mut debt, 50, NOW);
+    acquire(&mut debt, 50, at(5_000));
+    debt.spend("llm", -50, at(5_000));
+    debt.read("llm", LIMIT, at(5_000));
+    assert_eq!(acquire(&mut debt, 50, at(5_000)), 50);
 }
 
 #[test]
 fn a_discount_expires_while_its_request_waits() {
-    let mut owed = of_100_slots();
-    acquire(&mut owed, 80, NOW);
-    owed.spend("llm", -80, NOW);
-    assert_eq!([0; 2].map(|_| owed.take("llm", 61, NOW)), [1, 41]);
+    let mut debt = of_100_slots();
+    acquire(&mut debt, 80, NOW);
+    debt.spend("llm", -80, NOW);
+    assert_eq!([0; 2].map(|_| debt.take("llm", 61, NOW)), [1, 41]);
     let tolerance = Duration::from_millis(200);
-    assert!(!owed.revoke_expired("llm", 60, tolerance, at(200)));
-    assert!(owed.revoke_expired("llm", 60, tolerance, at(300)));
-    assert!(!owed.revoke_expired("llm", 20, tolerance, at(300)));
-    assert_eq!(owed.take("llm", 10, at(300)), 10, "no further discount");
+    assert!(!debt.revoke_expired("llm", 60, tolerance, at(200)));
+    assert!(debt.revoke_expired("llm", 60, tolerance, at(300)));
+    assert!(!debt.revoke_expired("llm", 20, tolerance, at(300)));
+    assert_eq!(debt.take("llm", 10, at(300)), 10, "no further discount");
 }
 
 #[test]
 fn expired_refunds_offset_the_overuse_of_one_request() {
-    let mut owed = of_100_slots();
+    let mut debt = of_100_slots();
     for _ in 0..5 {
-        acquire(&mut owed, 10, NOW);
+        acquire(&mut debt, 10, NOW);
     }
     for slots in [-10, -10, -10, 6, 7] {
-        owed.spend("llm", slots, at(9_000));
+        debt.spend("llm", slots, at(9_000));
     }
-    assert_eq!(acquire(&mut owed, 10, at(9_000)), 13);
+    assert_eq!(acquire(&mut debt, 10, at(9_000)), 13);
 }
 
 #[test]
 fn no_slot_is_used_without_being_granted_or_owed() {
     let mut random = fastrand::Rng::with_seed(7);
     for _ in 0..200 {
-        let mut owed = of_100_slots();
+        let mut debt = of_100_slots();
         let (mut granted, mut used, mut calls) = (0, 0, VecDeque::new());
         for _ in 0..100 {
             if let Some(named) = calls.pop_front_if(|_| random.bool()) {
                 let slots = random.i64(-i64::from(named)..300);
-                owed.spend("llm", slots, NOW);
+                debt.spend("llm", slots, NOW);
                 used += slots;
                 continue;
             }
             let named = random.u32(1..=100);
-            let took = owed.take("llm", named, NOW);
+            let took = debt.take("llm", named, NOW);
             assert!((1..=100).contains(&took), "{took}");
             if random.u8(..) < 50 {
-                owed.undo("llm", named, took, NOW);
+                debt.undo("llm", named, took, NOW);
             } else {
-                owed.granted("llm", named, took, NOW);
+                debt.granted("llm", named, took, NOW);
                 calls.push_back(named);
                 (granted, used) = (granted + i64::from(took), used + i64::from(named));
             }
-            let account = &owed.0["llm"];
+            let account = &debt.0["llm"];
             let unused = account.credit.balance() + account.allowance;
             assert_eq!(granted + account.debt as i64 - unused as i64, used);
         }
@@ -150,11 +150,11 @@ fn no_slot_is_used_without_being_granted_or_owed() {
 
 #[test]
 fn too_many_limits_are_refused_and_settled_ones_make_room() {
-    let mut owed = Owed::default();
+    let mut debt = RateDebt::default();
     for limit in 0..LIMITS_MAX {
-        assert_eq!(owed.spend(&limit.to_string(), 1, NOW), Spend::NewLimit);
+        assert_eq!(debt.spend(&limit.to_string(), 1, NOW), Spend::NewLimit);
     }
-    assert_eq!(owed.spend("one more", 1, NOW), Spend::TooManyLimits);
-    assert_eq!(owed.spend("8", -1, NOW), Spend::Recorded);
-    assert_eq!(owed.spend("one more", 1, NOW), Spend::NewLimit);
+    assert_eq!(debt.spend("one more", 1, NOW), Spend::TooManyLimits);
+    assert_eq!(debt.spend("8", -1, NOW), Spend::Recorded);
+    assert_eq!(debt.spend("one more", 1, NOW), Spend::NewLimit);
 }

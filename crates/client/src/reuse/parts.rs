@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::bucket::Bucket;
-use super::shelf::{HOT_WITHIN, IDLE_MAX, KINDS_MAX, PLAIN_FOR};
+use super::shelf::{HOT_WITHIN, IDLE_MAX, POOLING_DISABLED_FOR, POOLS_MAX};
 use crate::data::Stamp;
 
 /// The maximum number of allotments in one pool. A limit of 127 slots can have an allotment for
 /// each slot.
-const PARTS_MAX: usize = 128;
+const ALLOTMENTS_MAX: usize = 128;
 /// The maximum number of pending allotment requests for one limit.
 const ORDERS_MAX: usize = 4;
 
@@ -39,9 +39,9 @@ pub(super) enum TakeOutcome {
     /// All limits were debited.
     Done,
     /// Nothing was debited. The list is empty if the take only has to wait for earlier takes.
-    Waits(Vec<Shortage>),
+    Wait(Vec<Shortage>),
     /// The take needs an ordinary claim.
-    Own,
+    NeedsClaim,
 }
 
 /// A limit whose allotments do not have enough free slots for a take.
@@ -56,7 +56,7 @@ pub(super) struct Shortage {
 
 /// A granted allotment.
 #[derive(Debug)]
-pub(super) struct Part<U> {
+pub(super) struct Allotment<U> {
     claim: U,
     bucket: Bucket,
     used_at: Stamp,
@@ -64,25 +64,25 @@ pub(super) struct Part<U> {
 
 /// All pools, by limit.
 #[derive(Debug)]
-pub(crate) struct Parts<U> {
-    pools: BTreeMap<String, Pool<U>>,
+pub(crate) struct Allotments<U> {
+    pools: BTreeMap<String, AllotmentPool<U>>,
 }
 
 #[derive(Debug)]
-struct Pool<U> {
-    parts: Vec<Part<U>>,
+struct AllotmentPool<U> {
+    allotments: Vec<Allotment<U>>,
     waiting: usize,
     /// The priorities at which an allotment is being requested.
     ordered: Vec<i32>,
-    asked: Stamp,
+    last_used: Stamp,
     /// When the limit was found not to support allotments.
-    plain: Option<Stamp>,
+    unsupported_at: Option<Stamp>,
     /// Takes of this size or more need an ordinary claim, because an allotment would cover too much
     /// of the limit.
     too_large: Option<u32>,
 }
 
-impl<U> Part<U> {
+impl<U> Allotment<U> {
     pub(super) fn new(claim: U, bucket: Bucket, now: Stamp) -> Self {
         Self {
             claim,
@@ -92,7 +92,7 @@ impl<U> Part<U> {
     }
 }
 
-impl<U> Default for Parts<U> {
+impl<U> Default for Allotments<U> {
     fn default() -> Self {
         Self {
             pools: BTreeMap::new(),
@@ -100,9 +100,9 @@ impl<U> Default for Parts<U> {
     }
 }
 
-impl<U> Parts<U> {
+impl<U> Allotments<U> {
     /// Takes slots for a new caller, unless earlier callers are waiting for one of its limits.
-    pub(super) fn ask(
+    pub(super) fn try_take(
         &mut self,
         take: &Take,
         now: Stamp,
@@ -115,23 +115,23 @@ impl<U> Parts<U> {
                 needs_claim = true;
                 continue;
             };
-            needs_claim |= pool.is_cold(now) || pool.is_plain(now);
+            needs_claim |= pool.is_cold(now) || pool.is_unsupported(now);
             has_queue |= pool.waiting > 0;
-            pool.asked = now;
+            pool.last_used = now;
         }
         match (needs_claim, has_queue) {
-            (true, _) => TakeOutcome::Own,
-            (false, true) => TakeOutcome::Waits(Vec::new()),
+            (true, _) => TakeOutcome::NeedsClaim,
+            (false, true) => TakeOutcome::Wait(Vec::new()),
             (false, false) => self.take(take, now, usable),
         }
     }
 
     fn add_pool(&mut self, limit: &str, now: Stamp) {
-        if self.pools.len() >= KINDS_MAX {
+        if self.pools.len() >= POOLS_MAX {
             self.pools.retain(|_, pool| !pool.is_cold(now));
         }
-        if self.pools.len() < KINDS_MAX {
-            self.pools.insert(limit.to_owned(), Pool::new(now));
+        if self.pools.len() < POOLS_MAX {
+            self.pools.insert(limit.to_owned(), AllotmentPool::new(now));
         }
     }
 
@@ -144,19 +144,23 @@ impl<U> Parts<U> {
     ) -> TakeOutcome {
         let (mut debits, mut shortages) = (Vec::new(), Vec::new());
         for (index, (limit, slots)) in take.slots.iter().enumerate() {
-            let Some(pool) = self.pools.get_mut(limit).filter(|it| !it.is_plain(now)) else {
-                return TakeOutcome::Own;
+            let Some(pool) = self
+                .pools
+                .get_mut(limit)
+                .filter(|it| !it.is_unsupported(now))
+            else {
+                return TakeOutcome::NeedsClaim;
             };
             match pool.select(*slots, now, &usable) {
                 Ok(selected) => debits.push(selected),
                 Err(None) if pool.too_large.is_some_and(|least| *slots >= least) => {
-                    return TakeOutcome::Own;
+                    return TakeOutcome::NeedsClaim;
                 }
                 Err(wait) => shortages.push(Shortage { index, wait }),
             }
         }
         if !shortages.is_empty() {
-            return TakeOutcome::Waits(shortages);
+            return TakeOutcome::Wait(shortages);
         }
         for ((limit, slots), selected) in take.slots.iter().zip(debits) {
             if let Some(pool) = self.pools.get_mut(limit) {
@@ -167,10 +171,10 @@ impl<U> Parts<U> {
     }
 
     /// Counts a caller that starts or stops waiting.
-    pub(super) fn waits(&mut self, take: &Take, begins: bool) {
+    pub(super) fn set_waiting(&mut self, take: &Take, is_waiting: bool) {
         for (limit, _) in &take.slots {
             if let Some(pool) = self.pools.get_mut(limit) {
-                pool.waiting = match begins {
+                pool.waiting = match is_waiting {
                     true => pool.waiting.saturating_add(1),
                     false => pool.waiting.saturating_sub(1),
                 };
@@ -191,28 +195,28 @@ impl<U> Parts<U> {
         };
         let orders = !pool.ordered.contains(&priority)
             && pool.ordered.len() < ORDERS_MAX
-            && pool.parts.len() < PARTS_MAX;
+            && pool.allotments.len() < ALLOTMENTS_MAX;
         pool.ordered.extend(orders.then_some(priority));
         orders
     }
 
     /// Records that the request for an allotment has finished, successfully or not.
-    pub(super) fn ordered(&mut self, limit: &str, priority: i32, part: Option<Part<U>>) {
+    pub(super) fn ordered(&mut self, limit: &str, priority: i32, allotment: Option<Allotment<U>>) {
         if let Some(pool) = self.pools.get_mut(limit) {
             pool.ordered.retain(|it| *it != priority);
-            pool.parts.extend(part);
+            pool.allotments.extend(allotment);
         }
     }
 
     /// Records that a limit does not support allotments.
-    pub(super) fn note_plain(&mut self, limit: &str, now: Stamp) {
+    pub(super) fn mark_unsupported(&mut self, limit: &str, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(limit) {
-            pool.plain = Some(now);
+            pool.unsupported_at = Some(now);
         }
     }
 
     /// Records that no allotment can serve takes of this size.
-    pub(super) fn note_too_large(&mut self, limit: &str, slots: u32) {
+    pub(super) fn mark_too_large(&mut self, limit: &str, slots: u32) {
         if let Some(pool) = self.pools.get_mut(limit) {
             pool.too_large = pool.too_large.into_iter().chain([slots]).min();
         }
@@ -220,23 +224,25 @@ impl<U> Parts<U> {
 
     /// Removes the allotments that `predicate` selects by limit and claim, and returns their
     /// claims.
-    pub(super) fn remove(&mut self, which: impl Fn(&str, &U) -> bool) -> Vec<U> {
-        self.take_out(|limit, part| which(limit, &part.claim))
+    pub(super) fn remove(&mut self, predicate: impl Fn(&str, &U) -> bool) -> Vec<U> {
+        self.extract(|limit, allotment| predicate(limit, &allotment.claim))
     }
 
     /// Removes idle allotments and returns their claims. Also removes unused pools.
     pub(super) fn expire(&mut self, now: Stamp) -> Vec<U> {
-        let old = self.take_out(|_, part| now.at_most_since(part.used_at) >= IDLE_MAX);
+        let old = self.extract(|_, allotment| now.at_most_since(allotment.used_at) >= IDLE_MAX);
         self.pools
-            .retain(|_, pool| !pool.is_cold(now) || pool.is_plain(now));
+            .retain(|_, pool| !pool.is_cold(now) || pool.is_unsupported(now));
         old
     }
 
-    fn take_out(&mut self, which: impl Fn(&str, &Part<U>) -> bool) -> Vec<U> {
+    fn extract(&mut self, predicate: impl Fn(&str, &Allotment<U>) -> bool) -> Vec<U> {
         let mut taken = Vec::new();
         for (limit, pool) in &mut self.pools {
-            let parts = pool.parts.extract_if(.., |part| which(limit, part));
-            taken.extend(parts.map(|part| part.claim));
+            let allotments = pool
+                .allotments
+                .extract_if(.., |allotment| predicate(limit, allotment));
+            taken.extend(allotments.map(|allotment| allotment.claim));
         }
         taken
     }
@@ -245,35 +251,35 @@ impl<U> Parts<U> {
     pub(super) fn has_any(&self, limit: &str) -> bool {
         self.pools
             .get(limit)
-            .is_some_and(|pool| !pool.parts.is_empty())
+            .is_some_and(|pool| !pool.allotments.is_empty())
     }
 
     /// Returns whether the client has no allotments.
     pub(super) fn is_empty(&self) -> bool {
-        self.pools.values().all(|pool| pool.parts.is_empty())
+        self.pools.values().all(|pool| pool.allotments.is_empty())
     }
 }
 
-impl<U> Pool<U> {
+impl<U> AllotmentPool<U> {
     fn new(now: Stamp) -> Self {
         Self {
-            parts: Vec::new(),
+            allotments: Vec::new(),
             waiting: 0,
             ordered: Vec::new(),
-            asked: now,
-            plain: None,
+            last_used: now,
+            unsupported_at: None,
             too_large: None,
         }
     }
 
     fn is_cold(&self, now: Stamp) -> bool {
-        let is_idle = self.parts.is_empty() && self.waiting == 0 && self.ordered.is_empty();
-        is_idle && now.at_most_since(self.asked) >= HOT_WITHIN
+        let is_idle = self.allotments.is_empty() && self.waiting == 0 && self.ordered.is_empty();
+        is_idle && now.at_most_since(self.last_used) >= HOT_WITHIN
     }
 
-    fn is_plain(&self, now: Stamp) -> bool {
-        self.plain
-            .is_some_and(|since| now.at_most_since(since) < PLAIN_FOR)
+    fn is_unsupported(&self, now: Stamp) -> bool {
+        self.unsupported_at
+            .is_some_and(|since| now.at_most_since(since) < POOLING_DISABLED_FOR)
     }
 
     /// Returns the indices of the first allotments that together have this many free slots, so that
@@ -285,17 +291,19 @@ impl<U> Pool<U> {
         usable: impl Fn(&U) -> bool,
     ) -> Result<Vec<usize>, Option<Duration>> {
         let (mut selected, mut missing) = (Vec::new(), slots);
-        for (index, part) in self.parts.iter_mut().enumerate() {
-            if usable(&part.claim) {
+        for (index, allotment) in self.allotments.iter_mut().enumerate() {
+            if usable(&allotment.claim) {
                 selected.push(index);
-                missing = missing.saturating_sub(part.bucket.free(now));
+                missing = missing.saturating_sub(allotment.bucket.free(now));
             }
             if missing == 0 {
                 return Ok(selected);
             }
         }
-        let parts = selected.iter().filter_map(|index| self.parts.get(*index));
-        let buckets = parts.map(|part| &part.bucket);
+        let allotments = selected
+            .iter()
+            .filter_map(|index| self.allotments.get(*index));
+        let buckets = allotments.map(|allotment| &allotment.bucket);
         let capacity: u32 = buckets.clone().map(Bucket::slots).sum();
         if capacity < slots {
             return Err(None);
@@ -312,11 +320,11 @@ impl<U> Pool<U> {
 
     fn debit(&mut self, mut slots: u32, selected: &[usize], now: Stamp) {
         for index in selected {
-            if let Some(part) = self.parts.get_mut(*index) {
-                let taken = part.bucket.take(slots, now);
+            if let Some(allotment) = self.allotments.get_mut(*index) {
+                let taken = allotment.bucket.take(slots, now);
                 slots -= taken;
                 if taken > 0 {
-                    part.used_at = now;
+                    allotment.used_at = now;
                 }
             }
         }

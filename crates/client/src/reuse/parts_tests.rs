@@ -2,7 +2,7 @@
 
 use sluice_api::Decay;
 
-use super::super::bucket::part_size;
+use super::super::bucket::allotment_size;
 use super::super::take_queue::TakeQueue;
 use super::*;
 
@@ -26,38 +26,38 @@ fn of(slots: &[(&str, u32)]) -> Take {
     }
 }
 
-fn ask(parts: &mut Parts<u32>, slots: u32, now: Stamp) -> TakeOutcome {
-    parts.ask(&of(&[("api", slots)]), now, |_| true)
+fn try_take(allotments: &mut Allotments<u32>, slots: u32, now: Stamp) -> TakeOutcome {
+    allotments.try_take(&of(&[("api", slots)]), now, |_| true)
 }
 
 fn waits(milliseconds: Option<u64>) -> TakeOutcome {
     let wait = milliseconds.map(Duration::from_millis);
-    TakeOutcome::Waits(vec![Shortage { index: 0, wait }])
+    TakeOutcome::Wait(vec![Shortage { index: 0, wait }])
 }
 
 /// Adds a pool with these allotments of ten slots, each of which refills ten slots per second.
-fn add(parts: &mut Parts<u32>, limit: &str, claims: &[u32]) {
-    let first = parts.ask(&of(&[(limit, 1)]), at(0), |_| true);
-    assert_eq!(first, TakeOutcome::Own);
+fn add(allotments: &mut Allotments<u32>, limit: &str, claims: &[u32]) {
+    let first = allotments.try_take(&of(&[(limit, 1)]), at(0), |_| true);
+    assert_eq!(first, TakeOutcome::NeedsClaim);
     for claim in claims {
         assert!(
-            parts.order(limit, 0) && !parts.order(limit, 0),
+            allotments.order(limit, 0) && !allotments.order(limit, 0),
             "one at a time"
         );
         let bucket = Bucket::new(10, decay(10, 1), at(0));
-        parts.ordered(limit, 0, Some(Part::new(*claim, bucket, at(0))));
+        allotments.ordered(limit, 0, Some(Allotment::new(*claim, bucket, at(0))));
     }
 }
 
-fn parts(claims: &[u32]) -> Parts<u32> {
-    let mut parts = Parts::default();
-    add(&mut parts, "api", claims);
-    parts
+fn allotments(claims: &[u32]) -> Allotments<u32> {
+    let mut allotments = Allotments::default();
+    add(&mut allotments, "api", claims);
+    allotments
 }
 
-fn takes(parts: &mut Parts<u32>, now: u64) -> usize {
+fn takes(allotments: &mut Allotments<u32>, now: u64) -> usize {
     let mut takes = 0;
-    while ask(parts, 1, at(now)) == TakeOutcome::Done {
+    while try_take(allotments, 1, at(now)) == TakeOutcome::Done {
         takes += 1;
     }
     takes
@@ -65,98 +65,113 @@ fn takes(parts: &mut Parts<u32>, now: u64) -> usize {
 
 #[test]
 fn rare_takes_have_a_claim_each() {
-    let mut parts: Parts<u32> = Parts::default();
+    let mut allotments: Allotments<u32> = Allotments::default();
     for now in [0, 1_000, 2_500] {
-        assert_eq!(ask(&mut parts, 1, at(now)), TakeOutcome::Own);
+        assert_eq!(
+            try_take(&mut allotments, 1, at(now)),
+            TakeOutcome::NeedsClaim
+        );
     }
-    assert_eq!(ask(&mut parts, 1, at(3_000)), waits(None));
+    assert_eq!(try_take(&mut allotments, 1, at(3_000)), waits(None));
 }
 
 #[test]
 fn a_part_begins_full_and_its_slots_come_back_with_time() {
-    let mut parts = parts(&[1]);
-    assert_eq!(takes(&mut parts, 0), 10);
-    assert_eq!(ask(&mut parts, 1, at(30)), waits(Some(70)));
-    assert_eq!(takes(&mut parts, 100), 1);
+    let mut allotments = allotments(&[1]);
+    assert_eq!(takes(&mut allotments, 0), 10);
+    assert_eq!(try_take(&mut allotments, 1, at(30)), waits(Some(70)));
+    assert_eq!(takes(&mut allotments, 100), 1);
     // One slot every 100 ms, regardless of when the takes happen.
-    let later: usize = (101..=5_000).map(|now| takes(&mut parts, now)).sum();
+    let later: usize = (101..=5_000).map(|now| takes(&mut allotments, now)).sum();
     assert_eq!(later, 49);
-    assert_eq!(takes(&mut parts, 60_000), 10);
-    assert_eq!(ask(&mut parts, 11, at(60_000)), waits(None));
+    assert_eq!(takes(&mut allotments, 60_000), 10);
+    assert_eq!(try_take(&mut allotments, 11, at(60_000)), waits(None));
 }
 
 #[test]
 fn the_slower_clock_counts_but_setting_a_clock_back_has_a_short_effect() {
-    let mut parts = parts(&[1]);
-    assert_eq!(takes(&mut parts, 0), 10);
+    let mut allotments = allotments(&[1]);
+    assert_eq!(takes(&mut allotments, 0), 10);
     let set_back = |milliseconds: u64| Stamp {
         monotonic: Duration::from_millis(milliseconds),
         wall: Duration::ZERO,
     };
-    assert_eq!(ask(&mut parts, 1, set_back(900)), waits(Some(100)));
+    assert_eq!(
+        try_take(&mut allotments, 1, set_back(900)),
+        waits(Some(100))
+    );
     let back = |milliseconds: u64| Stamp {
         wall: Duration::from_millis(milliseconds.saturating_sub(1_500)),
         ..set_back(milliseconds)
     };
-    assert_ne!(ask(&mut parts, 1, back(1_500)), TakeOutcome::Done);
-    assert_eq!(ask(&mut parts, 1, back(1_600)), TakeOutcome::Done);
+    assert_ne!(try_take(&mut allotments, 1, back(1_500)), TakeOutcome::Done);
+    assert_eq!(try_take(&mut allotments, 1, back(1_600)), TakeOutcome::Done);
 }
 
 #[test]
 fn waiting_takes_go_before_new_ones() {
-    let (mut parts, one) = (parts(&[1]), of(&[("api", 1)]));
-    parts.waits(&one, true);
-    assert_eq!(ask(&mut parts, 1, at(0)), TakeOutcome::Waits(Vec::new()));
-    assert_eq!(parts.take(&one, at(0), |_| true), TakeOutcome::Done);
-    parts.waits(&one, false);
-    assert_eq!(ask(&mut parts, 1, at(0)), TakeOutcome::Done);
+    let (mut allotments, one) = (allotments(&[1]), of(&[("api", 1)]));
+    allotments.set_waiting(&one, true);
+    assert_eq!(
+        try_take(&mut allotments, 1, at(0)),
+        TakeOutcome::Wait(Vec::new())
+    );
+    assert_eq!(allotments.take(&one, at(0), |_| true), TakeOutcome::Done);
+    allotments.set_waiting(&one, false);
+    assert_eq!(try_take(&mut allotments, 1, at(0)), TakeOutcome::Done);
 }
 
 #[test]
 fn idle_parts_expire_and_lost_parts_are_not_used() {
-    let mut parts = parts(&[1, 2]);
-    assert_eq!(ask(&mut parts, 1, at(4_000)), TakeOutcome::Done);
-    let lost = parts.ask(&of(&[("api", 1)]), at(4_000), |_| false);
+    let mut allotments = allotments(&[1, 2]);
+    assert_eq!(try_take(&mut allotments, 1, at(4_000)), TakeOutcome::Done);
+    let lost = allotments.try_take(&of(&[("api", 1)]), at(4_000), |_| false);
     assert_eq!(lost, waits(None));
-    assert_eq!(parts.expire(at(5_000)), [2]);
-    assert_eq!(parts.remove(|_, claim| *claim == 1), [1]);
-    assert!(parts.is_empty());
+    assert_eq!(allotments.expire(at(5_000)), [2]);
+    assert_eq!(allotments.remove(|_, claim| *claim == 1), [1]);
+    assert!(allotments.is_empty());
 }
 
 #[test]
 fn each_take_has_a_claim_if_one_of_its_limits_has_no_parts() {
-    let mut parts = parts(&[]);
-    add(&mut parts, "tokens", &[1]);
-    parts.note_plain("api", at(0));
+    let mut allotments = allotments(&[]);
+    add(&mut allotments, "tokens", &[1]);
+    allotments.mark_unsupported("api", at(0));
     for take in [of(&[("api", 1)]), of(&[("api", 1), ("tokens", 1)])] {
-        assert_eq!(parts.ask(&take, at(500), |_| true), TakeOutcome::Own);
-        assert_eq!(parts.take(&take, at(500), |_| true), TakeOutcome::Own);
+        assert_eq!(
+            allotments.try_take(&take, at(500), |_| true),
+            TakeOutcome::NeedsClaim
+        );
+        assert_eq!(
+            allotments.take(&take, at(500), |_| true),
+            TakeOutcome::NeedsClaim
+        );
     }
 }
 
 #[test]
 fn takes_that_are_too_large_for_a_part_have_a_claim_each_and_others_go_on() {
-    let mut parts = parts(&[1]);
-    parts.note_too_large("api", 30);
-    let asked = [40, 30, 5, 11].map(|slots| ask(&mut parts, slots, at(0)));
-    let (own, done) = (|| TakeOutcome::Own, TakeOutcome::Done);
-    assert_eq!(asked, [own(), own(), done, waits(None)]);
+    let mut allotments = allotments(&[1]);
+    allotments.mark_too_large("api", 30);
+    let outcomes = [40, 30, 5, 11].map(|slots| try_take(&mut allotments, slots, at(0)));
+    let (own, done) = (|| TakeOutcome::NeedsClaim, TakeOutcome::Done);
+    assert_eq!(outcomes, [own(), own(), done, waits(None)]);
 }
 
 #[test]
 fn a_take_is_split_across_parts() {
-    let mut parts = parts(&[1, 2, 3]);
-    assert_eq!(ask(&mut parts, 25, at(0)), TakeOutcome::Done);
-    assert_eq!(takes(&mut parts, 0), 5);
-    assert_eq!(ask(&mut parts, 30, at(0)), waits(Some(1_000)));
+    let mut allotments = allotments(&[1, 2, 3]);
+    assert_eq!(try_take(&mut allotments, 25, at(0)), TakeOutcome::Done);
+    assert_eq!(takes(&mut allotments, 0), 5);
+    assert_eq!(try_take(&mut allotments, 30, at(0)), waits(Some(1_000)));
 }
 
 #[test]
 fn several_limits_are_debited_together_and_each_keeps_its_window_bound() {
     for seed in 0..50 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let mut parts = parts(&[1, 2]);
-        add(&mut parts, "tokens", &[3, 4]);
+        let mut allotments = allotments(&[1, 2]);
+        add(&mut allotments, "tokens", &[3, 4]);
         // A leaky bucket in thousandths of a slot. The two allotments have 20 slots, and refill 20
         // per second.
         let (mut levels, mut now, mut done) = ([0_u64; 2], 0, 0);
@@ -166,14 +181,17 @@ fn several_limits_are_debited_together_and_each_keeps_its_window_bound() {
             levels = levels.map(|level| level.saturating_sub(elapsed * 20));
             let slots = [random.u32(1..8), random.u32(1..8)];
             let take = of(&[("api", slots[0]), ("tokens", slots[1])]);
-            let free = |parts: &mut Parts<u32>| {
-                let all = parts.pools.values_mut().flat_map(|pool| &mut pool.parts);
+            let free = |allotments: &mut Allotments<u32>| {
+                let all = allotments
+                    .pools
+                    .values_mut()
+                    .flat_map(|pool| &mut pool.allotments);
                 all.map(|part| part.bucket.free(at(now))).sum::<u32>()
             };
-            let before = free(&mut parts);
-            let is_done = parts.take(&take, at(now), |_| true) == TakeOutcome::Done;
+            let before = free(&mut allotments);
+            let is_done = allotments.take(&take, at(now), |_| true) == TakeOutcome::Done;
             let debited = slots.map(|it| it * u32::from(is_done));
-            assert_eq!(before - free(&mut parts), debited[0] + debited[1]);
+            assert_eq!(before - free(&mut allotments), debited[0] + debited[1]);
             levels = [0, 1].map(|it| levels[it] + u64::from(debited[it]) * 1_000);
             assert!(levels.iter().all(|level| *level <= 20_000), "seed {seed}");
             done += usize::from(is_done);
@@ -182,52 +200,59 @@ fn several_limits_are_debited_together_and_each_keeps_its_window_bound() {
     }
 }
 
-fn serve(queue: &mut TakeQueue<u32>, parts: &mut Parts<u32>, now: u64) -> Vec<(u32, bool)> {
-    let pass = queue.serve(at(now), |take| parts.take(take, at(now), |_| true));
+fn serve(
+    queue: &mut TakeQueue<u32>,
+    allotments: &mut Allotments<u32>,
+    now: u64,
+) -> Vec<(u32, bool)> {
+    let pass = queue.serve(at(now), |take| allotments.take(take, at(now), |_| true));
     let finished = pass.finished.into_iter();
     finished.map(|(_, caller, done)| (caller, done)).collect()
 }
 
 #[test]
 fn a_waiting_take_blocks_only_the_limits_that_it_lacks() {
-    let (mut queue, mut parts) = (TakeQueue::default(), parts(&[1]));
-    add(&mut parts, "tokens", &[2]);
-    assert_eq!(takes(&mut parts, 0), 10);
+    let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[1]));
+    add(&mut allotments, "tokens", &[2]);
+    assert_eq!(takes(&mut allotments, 0), 10);
     queue.push(of(&[("api", 5), ("tokens", 1)]), 1);
     queue.push(of(&[("api", 1)]), 2);
     queue.push(of(&[("tokens", 1)]), 3);
-    assert_eq!(serve(&mut queue, &mut parts, 100), [(3, true)]);
+    assert_eq!(serve(&mut queue, &mut allotments, 100), [(3, true)]);
     let urgent = Take {
         priority: 1,
         ..of(&[("api", 1)])
     };
     queue.push(urgent, 4);
-    assert_eq!(serve(&mut queue, &mut parts, 100), [(4, true)]);
-    assert_eq!(serve(&mut queue, &mut parts, 700), [(1, true), (2, true)]);
+    assert_eq!(serve(&mut queue, &mut allotments, 100), [(4, true)]);
+    assert_eq!(
+        serve(&mut queue, &mut allotments, 700),
+        [(1, true), (2, true)]
+    );
 }
 
 #[test]
 fn a_take_falls_back_to_a_claim_if_no_part_arrives() {
-    let (mut queue, mut parts) = (TakeQueue::default(), parts(&[]));
+    let (mut queue, mut allotments) = (TakeQueue::default(), allotments(&[]));
     queue.push(of(&[("api", 1)]), 1);
-    assert_eq!(serve(&mut queue, &mut parts, 0), []);
-    assert_eq!(serve(&mut queue, &mut parts, 2_999), []);
-    assert_eq!(serve(&mut queue, &mut parts, 3_000), [(1, false)]);
+    assert_eq!(serve(&mut queue, &mut allotments, 0), []);
+    assert_eq!(serve(&mut queue, &mut allotments, 2_999), []);
+    assert_eq!(serve(&mut queue, &mut allotments, 3_000), [(1, false)]);
 }
 
 #[test]
 fn the_size_of_a_part_depends_on_the_limit() {
-    assert_eq!(part_size(1_000, decay(1_000, 1), 1), Some(15));
-    assert_eq!(part_size(1_000, decay(1_000, 1), 20), Some(20));
-    assert_eq!(part_size(1_000, decay(20, 1), 1), Some(50));
-    assert_eq!(part_size(100, decay(1_000, 1), 1), Some(1));
+    assert_eq!(allotment_size(1_000, decay(1_000, 1), 1), Some(15));
+    assert_eq!(allotment_size(1_000, decay(1_000, 1), 20), Some(20));
+    assert_eq!(allotment_size(1_000, decay(20, 1), 1), Some(50));
+    assert_eq!(allotment_size(100, decay(1_000, 1), 1), Some(1));
     // An allotment refills one take within two seconds.
-    assert_eq!(part_size(50, decay(450, 60), 1), Some(4));
-    assert_eq!(part_size(50_000, decay(900_000, 60), 700), Some(1_167));
+    assert_eq!(allotment_size(50, decay(450, 60), 1), Some(4));
+    assert_eq!(allotment_size(50_000, decay(900_000, 60), 700), Some(1_167));
     // An allotment of one slot would refill 1 per second instead of 1.5.
-    assert_eq!(part_size(100, decay(150, 1), 1), Some(2));
+    assert_eq!(allotment_size(100, decay(150, 1), 1), Some(2));
     // The limit is too slow, or has too few slots.
-    assert_eq!(part_size(10, decay(2, 1), 1), None);
-    assert_eq!(part_size(3, decay(1_000, 1), 1), None);
-    assert_eq!(part_size(1_000, decay(1_000, 3_600), 1), None);
+    assert_eq!(allotment_size(10, decay(2, 1), 1), None);
+    assert_eq!(allotment_size(3, decay(1_000, 1), 1), None);
+    assert_eq!(allotment_size(1_000, decay(1_000, 3_600), 1), None);
 }

@@ -29,25 +29,25 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(5);
 pub(super) const HOT_WITHIN: Duration = Duration::from_secs(1);
 /// How long an acquisition waits for one of the client's existing claims before another is ordered
 /// for it.
-pub(super) const WAITS_LONG: Duration = Duration::from_millis(150);
+pub(super) const LONG_WAIT: Duration = Duration::from_millis(150);
 /// Maximum number of copies on order for one pool.
 const ORDERS_MAX: usize = 64;
 /// Maximum number of pools. Requests that would need another one use dedicated claims.
-pub(super) const KINDS_MAX: usize = 1_024;
+pub(super) const POOLS_MAX: usize = 1_024;
 /// How long a pool orders one claim per acquisition after a limit had insufficient capacity.
-const SCARCE_FOR: Duration = Duration::from_secs(1);
+const CONTENDED_FOR: Duration = Duration::from_secs(1);
 /// How long pooling is disabled after the controller granted a single-use claim.
-pub(super) const PLAIN_FOR: Duration = Duration::from_secs(60);
+pub(super) const POOLING_DISABLED_FOR: Duration = Duration::from_secs(60);
 
 /// All pools, keyed by request.
 #[derive(Debug)]
-pub(crate) struct Shelf<U, W, P> {
-    pools: BTreeMap<String, Pool<U, W, P>>,
+pub(crate) struct ClaimPools<U, W, P> {
+    pools: BTreeMap<String, ClaimPool<U, W, P>>,
     tickets: u64,
 }
 
 #[derive(Debug)]
-struct Pool<U, W, P> {
+struct ClaimPool<U, W, P> {
     /// The plan with which claims are ordered.
     plan: Option<P>,
     scope: PoolScope,
@@ -58,18 +58,18 @@ struct Pool<U, W, P> {
     /// The number of copies in each order, by ID.
     orders: BTreeMap<u64, usize>,
     /// Whether an order has been pending for a while.
-    is_held_up: bool,
+    is_stalled: bool,
     /// The number of borrowed claims that must not be reused because they exceed the limit's
     /// capacity.
     surplus: usize,
     /// Whether the pool's limits are being read to compute `surplus`.
-    is_looked_at: bool,
+    is_checking_surplus: bool,
     /// When the last acquisition started.
-    asked: Option<Stamp>,
+    last_used: Option<Stamp>,
     /// When the pool was last granted a single-use claim.
-    plain: Option<Stamp>,
+    single_use_at: Option<Stamp>,
     /// When an order was last granted with too few copies, or had to wait.
-    scarce: Option<Stamp>,
+    contended_at: Option<Stamp>,
 }
 
 /// The properties that determine whether two pools compete.
@@ -82,7 +82,7 @@ pub(super) struct PoolScope {
 
 /// An order for one claim, possibly with several copies.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ClaimOrder<P> {
+pub(super) struct PendingClaim<P> {
     /// Monotonically increasing, from the same counter as waiter tickets.
     pub(super) id: u64,
     pub(super) plan: P,
@@ -95,31 +95,31 @@ pub(super) struct ClaimOrder<P> {
 struct Waiter<W> {
     ticket: u64,
     since: Stamp,
-    who: W,
+    caller: W,
 }
 
 /// The result of checking out a claim.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Offer<U> {
+pub(crate) enum Checkout<U> {
     /// An idle copy is available.
     Claim(U),
     /// The acquisition must wait for a copy; see [`ClaimPools::wait`].
-    Waits,
+    Wait,
     /// The acquisition needs a dedicated claim.
-    Own,
+    Dedicated,
 }
 
 /// The result of checking in a copy that was granted or returned.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Put<U, W> {
+pub(super) enum Checkin<U, W> {
     /// The copy goes to the first waiter.
     Next(W, U),
-    Kept,
+    Idle,
     /// The copy must be released.
-    Leaves(U),
+    Release(U),
 }
 
-impl<U, W, P> Default for Shelf<U, W, P> {
+impl<U, W, P> Default for ClaimPools<U, W, P> {
     fn default() -> Self {
         Self {
             pools: BTreeMap::new(),
@@ -128,45 +128,45 @@ impl<U, W, P> Default for Shelf<U, W, P> {
     }
 }
 
-impl<U, W, P: Clone> Shelf<U, W, P> {
+impl<U, W, P: Clone> ClaimPools<U, W, P> {
     /// Tries to check out a copy for a new acquisition. Drops idle claims that are no longer
     /// `usable`.
-    pub(super) fn ask(
+    pub(super) fn check_out(
         &mut self,
         pool: &str,
         scope: impl FnOnce() -> PoolScope,
         now: Stamp,
         usable: impl Fn(&U) -> bool,
-    ) -> Offer<U> {
+    ) -> Checkout<U> {
         if !self.pools.contains_key(pool) {
-            if self.pools.len() >= KINDS_MAX {
+            if self.pools.len() >= POOLS_MAX {
                 self.pools.retain(|_, pool| !pool.is_cold(now));
             }
-            if self.pools.len() >= KINDS_MAX {
-                return Offer::Own;
+            if self.pools.len() >= POOLS_MAX {
+                return Checkout::Dedicated;
             }
-            self.pools.insert(pool.to_owned(), Pool::new(scope()));
+            self.pools.insert(pool.to_owned(), ClaimPool::new(scope()));
         }
         let Some(pool) = self.pools.get_mut(pool) else {
-            return Offer::Own;
+            return Checkout::Dedicated;
         };
         let is_hot = !pool.is_cold(now);
-        pool.asked = Some(now);
-        let is_plain = pool
-            .plain
-            .is_some_and(|since| now.at_most_since(since) < PLAIN_FOR);
-        if !is_hot || is_plain {
-            return Offer::Own;
+        pool.last_used = Some(now);
+        let is_single_use = pool
+            .single_use_at
+            .is_some_and(|since| now.at_most_since(since) < POOLING_DISABLED_FOR);
+        if !is_hot || is_single_use {
+            return Checkout::Dedicated;
         }
         while pool.waiting.is_empty()
             && let Some((claim, _)) = pool.idle.pop()
         {
             if usable(&claim) {
                 pool.lent = pool.lent.saturating_add(1);
-                return Offer::Claim(claim);
+                return Checkout::Claim(claim);
             }
         }
-        Offer::Waits
+        Checkout::Wait
     }
 
     /// Adds an acquisition to its pool's queue, and returns a ticket for [`ClaimPools::leave`].
@@ -174,7 +174,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
     pub(super) fn wait(
         &mut self,
         pool: &str,
-        who: W,
+        caller: W,
         plan: impl FnOnce() -> P,
         since: Stamp,
     ) -> u64 {
@@ -182,7 +182,11 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         let ticket = self.tickets;
         if let Some(pool) = self.pools.get_mut(pool) {
             pool.plan.get_or_insert_with(plan);
-            pool.waiting.push_back(Waiter { ticket, since, who });
+            pool.waiting.push_back(Waiter {
+                ticket,
+                since,
+                caller,
+            });
         }
         ticket
     }
@@ -197,20 +201,21 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
     }
 
     /// Returns the next order, if the pending orders do not cover the demand.
-    pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<ClaimOrder<P>> {
+    pub(super) fn order(&mut self, pool: &str, now: Stamp) -> Option<PendingClaim<P>> {
         let pool = self.pools.get_mut(pool)?;
         let missing = pool.needs(now).saturating_sub(pool.ordered());
         if missing == 0 {
             return None;
         }
-        let scarce = pool.scarce;
-        let is_scarce = scarce.is_some_and(|since| now.at_most_since(since) < SCARCE_FOR);
-        let copies = if is_scarce { 1 } else { missing };
+        let contended_at = pool.contended_at;
+        let is_contended =
+            contended_at.is_some_and(|since| now.at_most_since(since) < CONTENDED_FOR);
+        let copies = if is_contended { 1 } else { missing };
         let plan = pool.plan.clone()?;
         self.tickets = self.tickets.wrapping_add(1);
         let id = self.tickets;
         pool.orders.insert(id, copies);
-        Some(ClaimOrder { id, plan, copies })
+        Some(PendingClaim { id, plan, copies })
     }
 
     /// Returns whether the orders older than this one already cover the demand.
@@ -230,17 +235,17 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
 
     /// Records that an order for several copies is waiting in its limit's queue. It now counts as
     /// one copy.
-    pub(super) fn note_scarce(&mut self, pool: &str, order: u64, now: Stamp) {
+    pub(super) fn mark_contended(&mut self, pool: &str, order: u64, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
             pool.orders.insert(order, 1);
-            pool.scarce = Some(now);
+            pool.contended_at = Some(now);
         }
     }
 
     /// Records that an order was granted as a single-use claim.
-    pub(super) fn note_plain(&mut self, pool: &str, now: Stamp) {
+    pub(super) fn mark_single_use(&mut self, pool: &str, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
-            pool.plain = Some(now);
+            pool.single_use_at = Some(now);
         }
     }
 
@@ -254,76 +259,82 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         let earlier = pool.waiting.partition_point(|it| it.ticket < order);
         let count = if is_final { earlier.max(1) } else { 1 };
         let failed = pool.waiting.drain(..count.min(pool.waiting.len()));
-        failed.map(|waits| waits.who).collect()
+        failed.map(|waiter| waiter.caller).collect()
     }
 
     /// Records that an order was granted with this many copies. The caller must pass each to
     /// `check_in_granted`.
-    pub(super) fn came(&mut self, pool: &str, order: u64, copies: usize, now: Stamp) {
+    pub(super) fn on_granted(&mut self, pool: &str, order: u64, copies: usize, now: Stamp) {
         if let Some(pool) = self.pools.get_mut(pool) {
             let ordered = pool.orders.remove(&order).unwrap_or(0);
-            pool.is_held_up = false;
+            pool.is_stalled = false;
             pool.lent = pool.lent.saturating_add(copies);
             if copies < ordered {
-                pool.scarce = Some(now);
+                pool.contended_at = Some(now);
             }
         }
     }
 
     /// Like [`ClaimPools::check_in`], for a copy that was just granted. The controller chose this
     /// pool, so it does not yield.
-    pub(super) fn put_granted(
+    pub(super) fn check_in_granted(
         &mut self,
         pool: &str,
         claim: U,
-        keeps: bool,
+        reusable: bool,
         now: Stamp,
-    ) -> Put<U, W> {
-        let own = self.pools.get_mut(pool).filter(|_| keeps);
+    ) -> Checkin<U, W> {
+        let own = self.pools.get_mut(pool).filter(|_| reusable);
         match own.and_then(|pool| pool.waiting.pop_front()) {
-            Some(waits) => Put::Next(waits.who, claim),
-            None => self.put(pool, claim, keeps, now),
+            Some(waiter) => Checkin::Next(waiter.caller, claim),
+            None => self.check_in(pool, claim, reusable, now),
         }
     }
 
     /// Checks in a copy after use. `reusable` means that it may be used again.
-    pub(super) fn put(&mut self, pool: &str, claim: U, keeps: bool, now: Stamp) -> Put<U, W> {
-        let keeps = keeps && !self.is_in_the_way(pool);
+    pub(super) fn check_in(
+        &mut self,
+        pool: &str,
+        claim: U,
+        reusable: bool,
+        now: Stamp,
+    ) -> Checkin<U, W> {
+        let reusable = reusable && !self.blocks_other_pool(pool);
         let Some(pool) = self.pools.get_mut(pool) else {
-            return Put::Leaves(claim);
+            return Checkin::Release(claim);
         };
-        let keeps = keeps && pool.surplus == 0;
-        if keeps && let Some(waits) = pool.waiting.pop_front() {
-            return Put::Next(waits.who, claim);
+        let reusable = reusable && pool.surplus == 0;
+        if reusable && let Some(waiter) = pool.waiting.pop_front() {
+            return Checkin::Next(waiter.caller, claim);
         }
         pool.lent = pool.lent.saturating_sub(1);
-        if !keeps {
+        if !reusable {
             pool.surplus = pool.surplus.saturating_sub(1);
-            return Put::Leaves(claim);
+            return Checkin::Release(claim);
         }
         pool.idle.push((claim, now));
-        Put::Kept
+        Checkin::Idle
     }
 
     /// Starts a surplus check after a recall. Returns whether the limits must be read: the pool has
     /// other claims, and no check is in progress.
-    pub(super) fn begin_look(&mut self, pool: &str) -> bool {
+    pub(super) fn begin_surplus_check(&mut self, pool: &str) -> bool {
         let Some(pool) = self.pools.get_mut(pool) else {
             return false;
         };
         let claims = pool.lent.saturating_add(pool.idle.len());
-        let looks = claims > 1 && !pool.is_looked_at;
-        pool.is_looked_at |= looks;
-        looks
+        let should_check = claims > 1 && !pool.is_checking_surplus;
+        pool.is_checking_surplus |= should_check;
+        should_check
     }
 
     /// Completes a check that found `surplus` claims in excess of capacity. Returns idle claims to
     /// release first; the rest are released after their current use.
-    pub(super) fn end_look(&mut self, pool: &str, surplus: usize) -> Vec<U> {
+    pub(super) fn end_surplus_check(&mut self, pool: &str, surplus: usize) -> Vec<U> {
         let Some(pool) = self.pools.get_mut(pool) else {
             return Vec::new();
         };
-        pool.is_looked_at = false;
+        pool.is_checking_surplus = false;
         let idle = pool.idle.len().min(surplus);
         pool.surplus = surplus.saturating_sub(idle).min(pool.lent);
         pool.idle.drain(..idle).map(|(claim, _)| claim).collect()
@@ -331,39 +342,39 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
 
     /// Returns whether another pool of this client is waiting for one of this pool's limits or
     /// locks, and has precedence.
-    fn is_in_the_way(&self, name: &str) -> bool {
+    fn blocks_other_pool(&self, name: &str) -> bool {
         let Some(pool) = self.pools.get(name) else {
             return false;
         };
-        self.pools.iter().any(|(other, waits)| {
-            waits.is_held_up
-                && !waits.waiting.is_empty()
+        self.pools.iter().any(|(other, other_pool)| {
+            other_pool.is_stalled
+                && !other_pool.waiting.is_empty()
                 && other != name
-                && (pool.waiting.is_empty() || waits.scope.priority >= pool.scope.priority)
-                && !waits.scope.names.is_disjoint(&pool.scope.names)
+                && (pool.waiting.is_empty() || other_pool.scope.priority >= pool.scope.priority)
+                && !other_pool.scope.names.is_disjoint(&pool.scope.names)
         })
     }
 
     /// Marks this pool's order as stalled, and removes the idle claims of all other pools that
     /// share a limit or lock with it.
-    pub(super) fn make_way(&mut self, name: &str) -> Vec<U> {
+    pub(super) fn evict_idle(&mut self, name: &str) -> Vec<U> {
         let Some(pool) = self.pools.get_mut(name) else {
             return Vec::new();
         };
-        pool.is_held_up = true;
+        pool.is_stalled = true;
         let names = pool.scope.names.clone();
         let others = self.pools.iter_mut().filter(|(other, _)| *other != name);
-        let in_the_way = others.filter(|(_, other)| !other.scope.names.is_disjoint(&names));
-        in_the_way
+        let competing = others.filter(|(_, other)| !other.scope.names.is_disjoint(&names));
+        competing
             .flat_map(|(_, other)| other.take_idle(|_, _| true))
             .collect()
     }
 
     /// Removes the idle claims that match `predicate`.
-    pub(super) fn take_idle(&mut self, mut which: impl FnMut(&U) -> bool) -> Vec<U> {
+    pub(super) fn take_idle(&mut self, mut predicate: impl FnMut(&U) -> bool) -> Vec<U> {
         let pools = self.pools.values_mut();
         pools
-            .flat_map(|pool| pool.take_idle(|claim, _| which(claim)))
+            .flat_map(|pool| pool.take_idle(|claim, _| predicate(claim)))
             .collect()
     }
 
@@ -373,7 +384,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
         let pools = self.pools.values_mut();
         let old = pools.flat_map(|pool| pool.take_idle(is_old)).collect();
         self.pools
-            .retain(|_, pool| !pool.is_cold(now) || pool.plain.is_some());
+            .retain(|_, pool| !pool.is_cold(now) || pool.single_use_at.is_some());
         old
     }
 
@@ -383,7 +394,7 @@ impl<U, W, P: Clone> Shelf<U, W, P> {
     }
 }
 
-impl<U, W, P> Pool<U, W, P> {
+impl<U, W, P> ClaimPool<U, W, P> {
     fn new(scope: PoolScope) -> Self {
         Self {
             plan: None,
@@ -392,12 +403,12 @@ impl<U, W, P> Pool<U, W, P> {
             lent: 0,
             waiting: VecDeque::new(),
             orders: BTreeMap::new(),
-            is_held_up: false,
+            is_stalled: false,
             surplus: 0,
-            is_looked_at: false,
-            asked: None,
-            plain: None,
-            scarce: None,
+            is_checking_surplus: false,
+            last_used: None,
+            single_use_at: None,
+            contended_at: None,
         }
     }
 
@@ -414,7 +425,7 @@ impl<U, W, P> Pool<U, W, P> {
         let waiting = self.waiting.len();
         let long = self
             .waiting
-            .partition_point(|waits| now.at_most_since(waits.since) >= WAITS_LONG);
+            .partition_point(|waiter| now.at_most_since(waiter.since) >= LONG_WAIT);
         let needs = match self.lent {
             0 => waiting,
             lent => waiting.min(lent).max(long),
@@ -424,17 +435,17 @@ impl<U, W, P> Pool<U, W, P> {
 
     /// Returns whether the pool has no claims, orders or waiters, and has not been used recently.
     fn is_cold(&self, now: Stamp) -> bool {
-        let asked = self
-            .asked
-            .is_some_and(|asked| now.at_most_since(asked) < HOT_WITHIN);
+        let is_recent = self
+            .last_used
+            .is_some_and(|is_recent| now.at_most_since(is_recent) < HOT_WITHIN);
         let has_any = !self.idle.is_empty() || self.lent > 0 || !self.waiting.is_empty();
-        !asked && !has_any && self.orders.is_empty()
+        !is_recent && !has_any && self.orders.is_empty()
     }
 
-    fn take_idle(&mut self, mut which: impl FnMut(&U, Stamp) -> bool) -> Vec<U> {
+    fn take_idle(&mut self, mut predicate: impl FnMut(&U, Stamp) -> bool) -> Vec<U> {
         let taken = self
             .idle
-            .extract_if(.., |(claim, since)| which(claim, *since));
+            .extract_if(.., |(claim, since)| predicate(claim, *since));
         taken.map(|(claim, _)| claim).collect()
     }
 }

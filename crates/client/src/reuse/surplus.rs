@@ -7,26 +7,26 @@
 
 use std::sync::Arc;
 
-use super::Kept;
+use super::ReuseCache;
 use crate::data::{Found, Plan};
 
-impl Kept {
+impl ReuseCache {
     /// Reads the limits of a recalled claim's pool, and releases any other claims that exceed their
     /// capacity.
-    pub(super) fn look_for_surplus(self: &Arc<Self>, plan: &Plan) {
+    pub(super) fn release_surplus(self: &Arc<Self>, plan: &Plan) {
         let Some(pool) = plan.pool.clone() else {
-            return self.look_for_old_parts(plan);
+            return self.release_stale_allotments(plan);
         };
-        if !self.shelf().begin_look(&pool) {
+        if !self.pools().begin_surplus_check(&pool) {
             return;
         }
-        let (kept, wanted) = (Arc::clone(self), plan.wanted());
+        let (cache, wanted) = (Arc::clone(self), plan.wanted());
         let each = plan.spec.slots.iter().map(|it| it.slots).max();
         self.engine.spawn(async move {
-            let limits = kept.engine.store().limit_statuses(&wanted).await;
+            let limits = cache.engine.store().limit_statuses(&wanted).await;
             let found = limits.iter().filter_map(|limit| limit.found.as_ref());
             let surplus = found.map(|limit| surplus(limit, each)).max();
-            let idle = kept.shelf().end_look(&pool, surplus.unwrap_or(0));
+            let idle = cache.pools().end_surplus_check(&pool, surplus.unwrap_or(0));
             drop(idle);
         });
     }

@@ -118,7 +118,7 @@ impl<W> TakeQueue<W> {
                 continue;
             }
             let outcome = attempt(&waiter.take);
-            if let TakeOutcome::Waits(short) = &outcome
+            if let TakeOutcome::Wait(short) = &outcome
                 && waiter.keeps_waiting(short, now)
             {
                 let limits = waiter.reserved.iter();
@@ -126,7 +126,7 @@ impl<W> TakeQueue<W> {
                 reserved.extend(limits.map(|(limit, _)| limit.clone()));
                 shortages.extend(short.iter().map(|it| (ticket, *it)));
             } else if let Some((take, caller)) = self.remove(ticket) {
-                if let TakeOutcome::Waits(short) = &outcome {
+                if let TakeOutcome::Wait(short) = &outcome {
                     let too_small = short.iter().filter(|it| it.wait.is_none());
                     let limits = too_small.filter_map(|it| take.slots.get(it.index));
                     starved.extend(limits.map(|(limit, _)| limit.clone()));

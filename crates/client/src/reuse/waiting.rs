@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::shelf::WAITS_LONG;
-use super::{Kept, ReusedClaim};
+use super::shelf::LONG_WAIT;
+use super::{ReuseCache, ReusedClaim};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, launch};
 use crate::data::AcquireError;
-use crate::engine::Counted;
+use crate::engine::TaskCountGuard;
 use crate::hold::{Hold, Intent};
 
 /// How long an acquisition waits before a claim is ordered. A borrowed claim may be returned in
@@ -18,8 +18,8 @@ use crate::hold::{Hold, Intent};
 const ORDER_AFTER: Duration = Duration::from_millis(2);
 
 struct Waiting {
-    kept: Arc<Kept>,
-    counted: Counted,
+    cache: Arc<ReuseCache>,
+    task_guard: TaskCountGuard,
     hold: Arc<Hold>,
     pool: Arc<str>,
     /// The acquisition's ticket in its pool's queue.
@@ -27,22 +27,24 @@ struct Waiting {
     caller: Caller,
 }
 
-impl Kept {
+impl ReuseCache {
     /// Starts an acquisition that waits in its pool's queue.
     pub(crate) fn wait(
         self: &Arc<Self>,
         request: AcquireRequest,
     ) -> Result<PendingAcquire, AcquireError> {
         let hold = Hold::unnamed(self.engine.clock());
-        launch(&self.engine, hold, |counted, hold, reply| {
-            let (waits, served) = oneshot::channel();
+        launch(&self.engine, hold, |task_guard, hold, reply| {
+            let (sender, served) = oneshot::channel();
             let pool: Arc<str> = request.plan.pool.as_deref().unwrap_or_default().into();
             let reusable = || Arc::new(request.plan.reusable());
-            let ticket = self.shelf().wait(&pool, waits, reusable, self.engine.now());
+            let ticket = self
+                .pools()
+                .wait(&pool, sender, reusable, self.engine.now());
             let caller = Caller::new(&self.engine, &hold, request, reply);
             let waiting = Waiting {
-                kept: Arc::clone(self),
-                counted,
+                cache: Arc::clone(self),
+                task_guard,
                 hold,
                 pool,
                 ticket,
@@ -55,39 +57,40 @@ impl Kept {
 
 impl Waiting {
     async fn run(mut self, mut served: oneshot::Receiver<Result<ReusedClaim, AcquireError>>) {
-        let mut looks = [ORDER_AFTER, WAITS_LONG].into_iter();
-        let mut look = looks.next();
-        let came = loop {
+        let mut delays = [ORDER_AFTER, LONG_WAIT].into_iter();
+        let mut delay = delays.next();
+        let received = loop {
             tokio::select! {
                 biased;
-                came = &mut served => break came.ok(),
+                received = &mut served => break received.ok(),
                 _ = self.caller.gives_up() => break None,
-                () = tokio::time::sleep(look.unwrap_or_default()), if look.is_some() => {
-                    look = looks.next();
-                    self.kept.order(&self.pool);
+                () = tokio::time::sleep(delay.unwrap_or_default()), if delay.is_some() => {
+                    delay = delays.next();
+                    self.cache.order(&self.pool);
                 }
             }
         };
-        match came {
-            Some(Ok(kept)) => return self.holds(kept),
+        match received {
+            Some(Ok(copy)) => return self.complete(copy),
             Some(Err(error)) => self.caller.fail(error),
-            None if self.kept.shelf().leave(&self.pool, self.ticket) => {}
+            None if self.cache.pools().leave(&self.pool, self.ticket) => {}
             None => {
                 // A claim arrived just as the caller gave up, so return it to the pool.
-                if let Ok(Ok(kept)) = served.try_recv() {
-                    self.kept.put_back(kept);
+                if let Ok(Ok(copy)) = served.try_recv() {
+                    self.cache.check_in_used(copy);
                 }
             }
         }
-        self.hold.end(Ok(()));
+        self.hold.finish(Ok(()));
     }
 
-    fn holds(mut self, kept: ReusedClaim) {
-        let (waited, shown) = (self.caller.waited(), self.caller.plan().shown.clone());
-        let task = self.counted.stay();
-        self.kept.hand_to(&self.hold, task, kept, shown, waited);
+    fn complete(mut self, copy: ReusedClaim) {
+        let (waited, description) = (self.caller.waited(), self.caller.plan().summary.clone());
+        let task = self.task_guard.disarm();
+        self.cache
+            .attach(&self.hold, task, copy, description, waited);
         if !self.caller.succeed() {
-            self.hold.intend(Intent::Release);
+            self.hold.set_intent(Intent::Release);
         }
     }
 }

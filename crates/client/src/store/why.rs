@@ -13,11 +13,11 @@ use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
 
 /// Maximum number of holders listed in a message.
-const HOLDERS_TOLD: usize = 5;
+const HOLDERS_LISTED_MAX: usize = 5;
 /// Timeout for reading the state, after which the message is built without it.
-const LOOK_PATIENCE: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shorter timeout for a server that has never responded.
-const FIRST_PATIENCE: Duration = Duration::from_secs(1);
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Placeholder name to read if there is no claim yet. An empty name would list all claims.
 const NO_CLAIM: &str = "none";
 /// Time within which a running controller reports waiting requests in the status of a limit or
@@ -26,11 +26,12 @@ const COUNTED_WITHIN: Duration = Duration::from_secs(10);
 /// Time within which a running controller grants free slots.
 const GRANTED_WITHIN: Duration = Duration::from_secs(3);
 /// Message fragment for when no controller is running.
-pub(crate) const UNANSWERED: &str = "no controller is responding (run `sluice check` for details)";
+pub(crate) const NO_CONTROLLER: &str =
+    "no controller is responding (run `sluice check` for details)";
 
 /// The controller's explanation in a claim's status.
 #[derive(Debug)]
-struct Said {
+struct StatusMessage {
     reason: Reason,
     message: String,
     ahead: Option<u32>,
@@ -38,15 +39,15 @@ struct Said {
 
 /// Explains why a request is still not granted after `waited`, as a message and as values. `claim`
 /// is the name of its claim, if it has one.
-pub(crate) async fn look(
+pub(crate) async fn explain(
     store: &dyn Store,
     wanted: &[Wanted],
     waited: Duration,
     claim: Option<&str>,
 ) -> (String, Obstacles) {
-    let (limits, said) = read_state(store, wanted, claim).await;
-    let text = detail(waited, &limits, said.as_ref());
-    let ahead = said.and_then(|said| said.ahead);
+    let (limits, reported) = read_state(store, wanted, claim).await;
+    let text = detail(waited, &limits, reported.as_ref());
+    let ahead = reported.and_then(|reported| reported.ahead);
     (text, Obstacles { limits, ahead })
 }
 
@@ -78,20 +79,20 @@ async fn read_state(
     store: &dyn Store,
     wanted: &[Wanted],
     claim: Option<&str>,
-) -> (Vec<LimitStatus>, Option<Said>) {
-    let reads = futures::future::join(statuses(store, wanted), said(store, claim));
-    let read = tokio::time::timeout(LOOK_PATIENCE, reads).await;
+) -> (Vec<LimitStatus>, Option<StatusMessage>) {
+    let reads = futures::future::join(statuses(store, wanted), status_message(store, claim));
+    let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
     read.unwrap_or_default()
 }
 
-async fn said(store: &dyn Store, claim: Option<&str>) -> Option<Said> {
+async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
     let (claim, ahead) = store.get_with_position(claim?).await.ok()??;
     if claim.status.phase == ClaimPhase::Granted {
         // The claim was granted to another acquisition of this client.
         return None;
     }
     let (reason, message) = (claim.status.reason, claim.status.message);
-    (!reason.is_empty()).then(|| Said {
+    (!reason.is_empty()).then(|| StatusMessage {
         reason: Reason::parse(&reason),
         message: without_timeout_prefix(&message).to_owned(),
         // Older controllers and CRDs have no `status.ahead`.
@@ -110,17 +111,17 @@ fn without_timeout_prefix(message: &str) -> &str {
 
 /// Checks that the server responds by reading `claim`, which need not exist. `has_responded` is set
 /// if the server has responded before.
-pub(crate) async fn answers(
+pub(crate) async fn check_responds(
     store: &dyn Store,
     claim: &str,
-    has_answered: bool,
+    has_responded: bool,
 ) -> Result<(), String> {
-    let patience = match has_answered {
-        true => LOOK_PATIENCE,
-        false => FIRST_PATIENCE,
+    let timeout = match has_responded {
+        true => READ_TIMEOUT,
+        false => FIRST_READ_TIMEOUT,
     };
     let claim = if claim.is_empty() { NO_CLAIM } else { claim };
-    match tokio::time::timeout(patience, store.get(claim)).await {
+    match tokio::time::timeout(timeout, store.get(claim)).await {
         Ok(Err(StoreError::Unknown(why))) => Err(why),
         Ok(_) => Ok(()),
         Err(_) => Err("request timed out".to_owned()),
@@ -133,14 +134,14 @@ pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitS
     let found = statuses
         .iter_mut()
         .filter_map(|status| status.found.as_mut());
-    let asked = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_TOLD));
-    let asked = asked.map(|held_by| own_words(store, held_by));
-    futures::future::join_all(asked).await;
+    let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
+    let lookups = lookups.map(|held_by| load_description(store, held_by));
+    futures::future::join_all(lookups).await;
     statuses
 }
 
 /// Fills in a holder's description from its claim, if the claim is readable.
-pub(crate) async fn own_words(store: &dyn Store, held_by: &mut HeldBy) {
+pub(crate) async fn load_description(store: &dyn Store, held_by: &mut HeldBy) {
     let Some(name) = held_by
         .claim
         .as_deref()
@@ -155,15 +156,15 @@ pub(crate) async fn own_words(store: &dyn Store, held_by: &mut HeldBy) {
 }
 
 /// Formats the explanation for a request that has waited for `waited`.
-fn detail(waited: Duration, statuses: &[LimitStatus], said: Option<&Said>) -> String {
-    if let Some(said) = said
-        && !explains(statuses, said.reason)
+fn detail(waited: Duration, statuses: &[LimitStatus], reported: Option<&StatusMessage>) -> String {
+    if let Some(reported) = reported
+        && !explains(statuses, reported.reason)
     {
-        return said.message.clone();
+        return reported.message.clone();
     }
     let mut parts: Vec<String> = statuses.iter().filter_map(status).collect();
-    if is_unanswered(waited, statuses) {
-        parts.push(UNANSWERED.to_owned());
+    if is_controller_absent(waited, statuses) {
+        parts.push(NO_CONTROLLER.to_owned());
     }
     if parts.is_empty() {
         "failed to read what is blocking the request".to_owned()
@@ -174,7 +175,7 @@ fn detail(waited: Duration, statuses: &[LimitStatus], said: Option<&Said>) -> St
 
 /// Returns whether no controller appears to be running. A running controller counts waiting
 /// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`].
-fn is_unanswered(waited: Duration, statuses: &[LimitStatus]) -> bool {
+fn is_controller_absent(waited: Duration, statuses: &[LimitStatus]) -> bool {
     let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
     let uncounted = found.clone().any(|it| it.waiting == 0);
     let is_free =
@@ -195,9 +196,9 @@ fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
         found.is_some_and(|it| it.slots.map_or(it.held > 0, |slots| used(it) >= slots))
     };
     let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
-    let for_room = reason.is_capacity() || reason == Reason::SlotTimeout;
+    let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
     statuses.iter().all(is_read)
-        && (statuses.iter().any(stops) || for_room && statuses.iter().any(is_full))
+        && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
 }
 
 fn status(status: &LimitStatus) -> Option<String> {
@@ -234,7 +235,7 @@ fn holders(found: &Found) -> String {
     if found.holders.is_empty() {
         return String::new();
     }
-    let named = found.holders.iter().take(HOLDERS_TOLD);
+    let named = found.holders.iter().take(HOLDERS_LISTED_MAX);
     let named: Vec<String> = named.map(ToString::to_string).collect();
     let by = if found.coming_back > 0 {
         ", held by"
@@ -242,7 +243,7 @@ fn holders(found: &Found) -> String {
         " by"
     };
     let mut text = format!("{by} {}", named.join(", "));
-    let more = found.holders.len().saturating_sub(HOLDERS_TOLD);
+    let more = found.holders.len().saturating_sub(HOLDERS_LISTED_MAX);
     if more > 0 {
         text.push_str(&format!(" and {more} more"));
     }
@@ -351,7 +352,7 @@ mod tests {
     /// `sluice why` uses the same message for a claim.
     #[test]
     fn the_controllers_message_is_used_if_statuses_explain_nothing() {
-        let said = |reason: &str| Said {
+        let status_message = |reason: &str| StatusMessage {
             reason: Reason::parse(reason),
             message: "the controller's message".to_owned(),
             ahead: None,
@@ -369,7 +370,7 @@ mod tests {
             what: "limit own/api".to_owned(),
             ..LimitStatus::default()
         };
-        for (status, reason, told) in [
+        for (status, reason, uses_message) in [
             (limit(full.clone()), "WaitingForSlots", false),
             (limit(full.clone()), "SlotTimeout", false),
             (limit(full), "NamespaceFull", true),
@@ -377,8 +378,16 @@ mod tests {
             (limit(half), "WaitingForSlots", true),
             (hidden.clone(), "WaitingForSlots", true),
         ] {
-            let text = detail(SOON, std::slice::from_ref(&status), Some(&said(reason)));
-            assert_eq!(text == "the controller's message", told, "{reason}: {text}");
+            let text = detail(
+                SOON,
+                std::slice::from_ref(&status),
+                Some(&status_message(reason)),
+            );
+            assert_eq!(
+                text == "the controller's message",
+                uses_message,
+                "{reason}: {text}"
+            );
         }
         assert_eq!(
             detail(SOON, &[hidden], None),
@@ -389,23 +398,23 @@ mod tests {
     #[test]
     fn a_request_that_is_not_counted_in_time_waits_for_a_controller() {
         let seconds = Duration::from_secs;
-        let unanswered = |waited: u64, found: Found| {
+        let reports_no_controller = |waited: u64, found: Found| {
             detail(seconds(waited), &[limit(found)], None).contains("no controller is responding")
         };
         let free = Found::default();
-        assert!(!unanswered(2, free.clone()) && unanswered(3, free.clone()));
+        assert!(!reports_no_controller(2, free.clone()) && reports_no_controller(3, free.clone()));
         let full = Found {
             slots: Some(1),
             held: 1,
             ..Found::default()
         };
-        assert!(!unanswered(9, full.clone()) && unanswered(10, full.clone()));
+        assert!(!reports_no_controller(9, full.clone()) && reports_no_controller(10, full.clone()));
         let counted = Found { waiting: 1, ..full };
-        assert!(!unanswered(600, counted));
+        assert!(!reports_no_controller(600, counted));
         let paused = Found {
             idle: "is paused".to_owned(),
             ..free
         };
-        assert!(!unanswered(9, paused));
+        assert!(!reports_no_controller(9, paused));
     }
 }

@@ -8,26 +8,26 @@ use super::time::Span;
 
 /// Returns the delay before attempt `failures + 1` after a rejection. Doubles from [`BACKOFF_MIN`]
 /// to [`BACKOFF_MAX`].
-pub(crate) fn back_off(tries: u32, name: &str) -> Span {
-    doubled(tries, name, BACKOFF_MAX)
+pub(crate) fn back_off(failures: u32, name: &str) -> Span {
+    doubled(failures, name, BACKOFF_MAX)
 }
 
 /// Returns the delay after a timeout. Doubles from [`BACKOFF_MIN`] to [`UNANSWERED_BACKOFF_MAX`].
-pub(crate) fn back_off_unanswered(tries: u32, name: &str) -> Span {
-    doubled(tries, name, UNANSWERED_BACKOFF_MAX)
+pub(crate) fn back_off_after_timeout(failures: u32, name: &str) -> Span {
+    doubled(failures, name, UNANSWERED_BACKOFF_MAX)
 }
 
 /// Doubles the delay up to `max`, then adds up to 25% jitter from the FNV-1a hash of `name`.
-fn doubled(tries: u32, name: &str, longest: Span) -> Span {
+fn doubled(failures: u32, name: &str, max: Span) -> Span {
     let doubled = BACKOFF_MIN
         .0
-        .saturating_mul(1_u64.checked_shl(tries.min(20)).unwrap_or(u64::MAX));
-    let base = doubled.min(longest.0);
+        .saturating_mul(1_u64.checked_shl(failures.min(20)).unwrap_or(u64::MAX));
+    let base = doubled.min(max.0);
     let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    let spread = hash.checked_rem(base / 4).unwrap_or(0);
-    Span(base.saturating_add(spread))
+    let jitter = hash.checked_rem(base / 4).unwrap_or(0);
+    Span(base.saturating_add(jitter))
 }
 
 #[cfg(test)]
@@ -40,6 +40,6 @@ mod tests {
         assert!(back_off(3, "a") >= Span(BACKOFF_MIN.0 * 8));
         assert!(back_off(u32::MAX, "a").0 <= BACKOFF_MAX.0 / 4 * 5);
         assert_ne!(back_off(9, "a"), back_off(9, "b"));
-        assert!(back_off_unanswered(u32::MAX, "a").0 <= UNANSWERED_BACKOFF_MAX.0 / 4 * 5);
+        assert!(back_off_after_timeout(u32::MAX, "a").0 <= UNANSWERED_BACKOFF_MAX.0 / 4 * 5);
     }
 }

@@ -99,7 +99,7 @@ pub struct ClaimView {
     /// The UID and name of the pod in `spec.podRef`. The claim is revoked when that pod terminates.
     pub pod: Option<(Uid, Name)>,
     /// The lease terms fixed at grant time.
-    pub terms: Option<Terms>,
+    pub terms: Option<LeaseTerms>,
     /// Set if the client reuses the grant for successive acquisitions.
     pub reuse: Option<Reuse>,
     /// Whether another process may take over the grant.
@@ -117,7 +117,7 @@ impl ClaimView {
     pub fn has_shorter_lease(&self) -> bool {
         let granted = self.terms.map(|terms| terms.lease);
         self.lease
-            .is_some_and(|asked| granted.is_some_and(|granted| granted < asked))
+            .is_some_and(|requested| granted.is_some_and(|granted| granted < requested))
     }
 }
 
@@ -170,14 +170,14 @@ pub enum ReusePurpose {
 
 /// The lease terms of a claim, fixed at grant time. Later changes to a limit do not affect them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Terms {
+pub struct LeaseTerms {
     /// How long the lease lasts without a renewal.
     pub lease: Span,
     /// How long the slots remain occupied after the lease expires.
     pub lock_delay: Span,
 }
 
-impl Terms {
+impl LeaseTerms {
     /// Returns how long the controller waits for a renewal before it treats the lease as expired:
     /// the lease duration plus 5%. The holder uses the lease duration minus 10%
     /// (docs/internals/design.md 5.5).

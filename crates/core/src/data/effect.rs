@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::claim_view::{ClaimPhase, RevokeReason, Terms};
+use super::claim_view::{ClaimPhase, LeaseTerms, RevokeReason};
 use super::command::PatchKind;
 use super::ids::{Attempt, Batch, HolderKind, Name, Uid, Units, Version};
 use super::limit_key::LimitKey;
@@ -18,7 +18,7 @@ pub enum Effect {
     /// Writes a status. Completed by [`super::Command::StatusWritten`].
     WriteStatus(Box<StatusWrite>),
     /// Writes only the conditions of a limit whose status is otherwise left untouched. Best effort.
-    DescribeLimit(Box<LimitWords>),
+    DescribeLimit(Box<LimitConditions>),
     /// Reads a limit live. Completed by [`super::Command::LimitRead`].
     ReadLimit(LimitKey),
     /// Patches a pod, claim or Job. Completed by [`super::Command::RequestPatched`].
@@ -99,7 +99,7 @@ pub struct StatusWrite {
 /// A write of only the conditions, for a limit whose status is unparsable or was written by a newer
 /// version.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LimitWords {
+pub struct LimitConditions {
     /// The limit to write.
     pub limit: LimitKey,
     /// The UID of its incarnation.
@@ -209,7 +209,7 @@ pub enum ClaimAction {
         /// The granted leases, covering all copies.
         leases: Vec<GrantedLease>,
         /// The lease terms.
-        terms: Terms,
+        terms: LeaseTerms,
         /// The time on the API server's clock. Informational.
         at: Micros,
         /// The total number of acquisitions that may use the claim.

@@ -27,7 +27,7 @@ impl LimitState {
     }
 
     /// Returns `true` if the status has a schema version that this code does not support.
-    pub(crate) fn is_later(&self) -> bool {
+    pub(crate) fn has_newer_schema(&self) -> bool {
         self.schema > STATUS_SCHEMA
     }
 }

@@ -211,9 +211,9 @@ impl Token {
 
     /// Returns this token if it is plausible, or 0 otherwise. A genuine token is never far ahead of
     /// the API server's clock.
-    pub(crate) fn believed(self, latest: Micros) -> Self {
-        let is_possible = self.0 <= latest.after(TOKEN_EVIDENCE_AHEAD_MAX).0;
-        if is_possible { self } else { Self(0) }
+    pub(crate) fn if_plausible(self, latest: Micros) -> Self {
+        let is_plausible = self.0 <= latest.after(TOKEN_EVIDENCE_AHEAD_MAX).0;
+        if is_plausible { self } else { Self(0) }
     }
 }
 

@@ -11,17 +11,20 @@ pub fn is_misspelt(written: &str, meant: &str) -> bool {
     let same = |pair: &(u8, u8)| pair.0 == pair.1;
     let (left, right) = (written.as_bytes(), meant.as_bytes());
     let pairs = left.iter().copied().zip(right.iter().copied());
-    let first = pairs.take_while(same).count();
-    let left = left.get(first..).unwrap_or_default();
-    let right = right.get(first..).unwrap_or_default();
+    let prefix_len = pairs.take_while(same).count();
+    let left = left.get(prefix_len..).unwrap_or_default();
+    let right = right.get(prefix_len..).unwrap_or_default();
     let pairs = left.iter().rev().copied().zip(right.iter().rev().copied());
-    let last = pairs.take_while(same).count();
-    let rests = [left, right].map(|it| it.get(..it.len().saturating_sub(last)).unwrap_or_default());
-    let is_number = |rest: &[u8]| rest.iter().all(u8::is_ascii_digit);
+    let suffix_len = pairs.take_while(same).count();
+    let middles = [left, right].map(|it| {
+        it.get(..it.len().saturating_sub(suffix_len))
+            .unwrap_or_default()
+    });
+    let is_number = |middle: &[u8]| middle.iter().all(u8::is_ascii_digit);
     written != meant
-        && first.saturating_add(last) >= SHARED_MIN
-        && rests.iter().all(|rest| rest.len() <= DIFFERENT_MAX)
-        && !rests.iter().all(|rest| is_number(rest))
+        && prefix_len.saturating_add(suffix_len) >= SHARED_MIN
+        && middles.iter().all(|middle| middle.len() <= DIFFERENT_MAX)
+        && !middles.iter().all(|middle| is_number(middle))
 }
 
 #[cfg(test)]

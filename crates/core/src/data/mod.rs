@@ -19,11 +19,11 @@ mod stats;
 mod time;
 mod view;
 
-pub use claim_view::{ClaimPhase, ClaimView, Reuse, ReusePurpose, RevokeReason, Terms};
+pub use claim_view::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
 pub use command::{ChildOutcome, Command, Found, PatchKind, PatchOutcome, WriteOutcome};
 pub use effect::{
-    About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard, LimitWords,
-    OpenGate, RequestAction, RequestPatch, StatusWrite,
+    About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
+    LimitConditions, OpenGate, RequestAction, RequestPatch, StatusWrite,
 };
 pub use format::later_format;
 pub(crate) use ids::sum;
@@ -34,8 +34,8 @@ pub use job_view::JobView;
 pub use limit_key::{LimitKey, LimitKind, LimitPlace, SEGMENT_SEPARATOR};
 pub use misspelt::is_misspelt;
 pub use object::{
-    Condition, Decay, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec, LimitState, Mode,
-    Order, Outside, Owner, Parsed, ReleasePolicy, Sharing,
+    Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,
+    LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
 };
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub(crate) use selector::NamespaceLabels;
@@ -43,6 +43,6 @@ pub use selector::{Admits, Operator, Requirement};
 pub use stats::Stats;
 pub use time::{Micros, Now, Span, Tick};
 pub use view::{
-    Ask, Containers, End, Gates, Granted, GrantedLease, Mention, PodPhase, Progress, RequestText,
-    RequestView, Wants,
+    Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
+    RequestText, RequestView,
 };

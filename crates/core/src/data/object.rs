@@ -58,13 +58,13 @@ pub struct LimitObject {
     /// nothing, and recounts its running holders afterwards.
     pub set_aside: Option<Arc<str>>,
     /// The reported usage outside Sluice, if any.
-    pub outside: Option<Outside>,
+    pub outside: Option<ExternalUsage>,
 }
 
 impl LimitObject {
     /// Returns the external usage if it counts against this limit. It does not for a family, which
     /// has no slots itself, or for a rate limit or lock, which cannot be used externally.
-    pub fn counted_outside(&self) -> Option<Outside> {
+    pub fn counted_outside(&self) -> Option<ExternalUsage> {
         let spec = self.spec.read()?;
         let counts = self.key.kind == LimitKind::Limit && spec.family.is_none();
         self.outside.filter(|_| counts && spec.decay.is_none())
@@ -73,22 +73,22 @@ impl LimitObject {
 
 /// The most recently reported usage of a limit outside Sluice.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Outside {
+pub struct ExternalUsage {
     /// The number of units in use.
     pub units: Units,
     /// The time of the measurement, by the reporter's clock.
     pub counted_at: Micros,
 }
 
-impl Outside {
+impl ExternalUsage {
     /// Formats the usage for a message, including its age if the report is stale.
     pub fn describe(&self, now: Micros) -> String {
-        let said = format!("{} used outside Sluice", self.units);
+        let usage = format!("{} used outside Sluice", self.units);
         let age = Span(now.0.saturating_sub(self.counted_at.0) / 1000);
         if age < REPORT_OLD_AFTER {
-            return said;
+            return usage;
         }
-        format!("{said} {} min ago", age.0 / 60_000)
+        format!("{usage} {} min ago", age.0 / 60_000)
     }
 }
 
@@ -105,7 +105,7 @@ pub struct Owner {
 
 impl Owner {
     /// Returns `true` if the derived limit was restored without its owner reference.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub(crate) fn is_orphaned(&self) -> bool {
         self.uid.as_str().is_empty()
     }
 }
@@ -342,11 +342,11 @@ impl LimitState {
 
     /// Returns the units of pooled claims and rate allotments. `is_reused` reports whether a
     /// claim's client may reuse it.
-    pub(crate) fn kept(&self, is_reused: impl Fn(&Uid) -> bool) -> Units {
-        let is_kept = |lease: &&Lease| lease.uses > 1 || lease.comes_back.is_some();
-        let kept = self.entries().filter(is_kept);
-        let kept = kept.filter(|lease| is_reused(&lease.uid));
-        sum(kept.map(|lease| lease.amount.units()))
+    pub(crate) fn pooled(&self, is_reused: impl Fn(&Uid) -> bool) -> Units {
+        let is_pooled = |lease: &&Lease| lease.uses > 1 || lease.comes_back.is_some();
+        let pooled = self.entries().filter(is_pooled);
+        let pooled = pooled.filter(|lease| is_reused(&lease.uid));
+        sum(pooled.map(|lease| lease.amount.units()))
     }
 
     /// Returns the units that are held, excluding those consumed for a rate.

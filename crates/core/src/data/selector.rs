@@ -58,14 +58,14 @@ impl Admits {
                 };
                 requirements
                     .iter()
-                    .all(|requirement| requirement.meets(labels))
+                    .all(|requirement| requirement.matches(labels))
             }
         }
     }
 }
 
 impl Requirement {
-    fn meets(&self, labels: &BTreeMap<Name, Name>) -> bool {
+    fn matches(&self, labels: &BTreeMap<Name, Name>) -> bool {
         let value = labels.get(&self.label);
         match &self.operator {
             Operator::In(values) => value.is_some_and(|value| values.contains(value)),

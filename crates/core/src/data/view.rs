@@ -77,14 +77,14 @@ pub struct RequestText {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ask {
     /// A valid request.
-    Wants(Wants),
+    Wants(ParsedRequest),
     /// An invalid request. The message identifies the invalid entry.
     Bad(Arc<str>),
 }
 
 /// A valid, parsed request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Wants {
+pub struct ParsedRequest {
     /// The limits as written, before families are resolved and duplicates are merged.
     pub mentions: Arc<[Mention]>,
     /// Whether to ignore a limit that does not exist instead of waiting for it.
@@ -197,22 +197,22 @@ impl RequestView {
             Ask::Bad(_) => 1,
         };
         let text = &self.text;
-        let texts = [&text.slots, &text.locks, &text.rates]
+        let annotations = [&text.slots, &text.locks, &text.rates]
             .into_iter()
             .flatten();
         let labels = self.labels.iter();
         let bytes = |text: &Name| text.as_str().len();
         let bytes = labels
             .map(|(label, value)| bytes(label).saturating_add(bytes(value)))
-            .chain(texts.map(bytes))
+            .chain(annotations.map(bytes))
             .fold(0, usize::saturating_add);
         let names = mentions.saturating_mul(REQUEST_KB);
         names.saturating_add(bytes / 1024)
     }
 
     /// Discards the request's contents to save memory, and marks it invalid with `message`.
-    pub(crate) fn lighten(&mut self, why: String) {
-        self.ask = Ask::Bad(why.into());
+    pub(crate) fn discard_contents(&mut self, message: String) {
+        self.ask = Ask::Bad(message.into());
         self.labels = Arc::default();
         self.text = Arc::new(RequestText {
             attempt: self.text.attempt.clone(),

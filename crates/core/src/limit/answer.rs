@@ -13,100 +13,105 @@
 //! A missing response is a distinct outcome. The write may have been applied or may be applied
 //! later, so nothing can be inferred from it.
 
-use super::{Answered, Applied, Doubt, Limit, Purpose};
-use crate::data::backoff::{back_off, back_off_unanswered};
+use super::{Applied, Limit, StaleReason, WriteFollowUp, WritePurpose};
+use crate::data::backoff::{back_off, back_off_after_timeout};
 use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, UNKNOWN_RESENDS_MAX};
 use crate::data::{Batch, LimitObject, Tick, WriteOutcome};
 
 impl Limit {
     /// Handles the outcome of the status write for `batch`.
-    pub(crate) fn answered(&mut self, batch: &Batch, outcome: WriteOutcome, now: Tick) -> Answered {
-        let flight = self.flight.as_ref();
-        let Some(flight) = flight.filter(|it| it.write.batch == *batch) else {
-            return Answered::Nothing;
+    pub(crate) fn on_write_outcome(
+        &mut self,
+        batch: &Batch,
+        outcome: WriteOutcome,
+        now: Tick,
+    ) -> WriteFollowUp {
+        let in_flight = self.in_flight.as_ref();
+        let Some(in_flight) = in_flight.filter(|it| it.write.batch == *batch) else {
+            return WriteFollowUp::Ignore;
         };
         match outcome {
-            WriteOutcome::Applied(object) => return Answered::Applied(object),
-            WriteOutcome::Unknown => return self.send_again(),
+            WriteOutcome::Applied(object) => return WriteFollowUp::Applied(object),
+            WriteOutcome::Unknown => return self.resend(),
             // The write was sent twice, so the first attempt may have been applied.
-            WriteOutcome::Conflict if flight.resends > 0 => return self.doubt_flight(),
+            WriteOutcome::Conflict if in_flight.resends > 0 => return self.mark_in_doubt(),
             WriteOutcome::Conflict => {
-                let base = flight.base;
+                let base = in_flight.base;
                 // `next_write` compares this with the current object to detect whether the spec or
                 // the last batch has changed.
-                let status = &flight.write.status;
-                let of = (status.observed_generation, status.previous_batch.clone());
-                self.conflict_base = Some(of);
-                let newer = |seen: &LimitObject| seen.version != base;
-                if !self.seen.as_ref().is_some_and(newer) {
-                    self.doubt(Doubt::Conflict);
+                let status = &in_flight.write.status;
+                let conflict_base = (status.observed_generation, status.previous_batch.clone());
+                self.conflict_base = Some(conflict_base);
+                let newer = |cached: &LimitObject| cached.version != base;
+                if !self.cached.as_ref().is_some_and(newer) {
+                    self.mark_stale(StaleReason::Conflict);
                 }
             }
-            WriteOutcome::Invalid(message) => return self.refused_by_rule(&message, now),
-            WriteOutcome::NotFound => self.doubt(Doubt::NotFound),
-            WriteOutcome::Refused(message) => self.note_refusal(&message, now),
+            WriteOutcome::Invalid(message) => return self.on_invalid(&message, now),
+            WriteOutcome::NotFound => self.mark_stale(StaleReason::NotFound),
+            WriteOutcome::Refused(message) => self.back_off_after_rejection(&message, now),
             WriteOutcome::Busy => self.no_write_before = now.after(BACKOFF_MIN),
         }
         self.requeue();
-        Answered::Requeued
+        WriteFollowUp::Requeued
     }
 
     /// Delays further writes, with a backoff that grows with each consecutive rejection.
-    pub(super) fn note_refusal(&mut self, message: &str, now: Tick) {
-        self.refusals = self.refusals.saturating_add(1);
-        self.refusal = Some(message.into());
-        self.no_write_before = now.after(back_off(self.refusals, self.key.name.as_str()));
+    pub(super) fn back_off_after_rejection(&mut self, message: &str, now: Tick) {
+        self.rejections = self.rejections.saturating_add(1);
+        self.last_rejection = Some(message.into());
+        self.no_write_before = now.after(back_off(self.rejections, self.key.name.as_str()));
     }
 
     /// Delays further writes briefly after a call got no response.
-    pub(super) fn note_no_answer(&mut self, now: Tick) {
-        self.refusals = self.refusals.saturating_add(1);
-        let pause = back_off_unanswered(self.refusals, self.key.name.as_str());
-        self.no_write_before = now.after(pause);
+    pub(super) fn back_off_after_timeout(&mut self, now: Tick) {
+        self.rejections = self.rejections.saturating_add(1);
+        let delay = back_off_after_timeout(self.rejections, self.key.name.as_str());
+        self.no_write_before = now.after(delay);
     }
 
     /// Completes the in-flight write, which the server applied. `object` is the response.
-    pub(crate) fn applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
-        let flight = self.flight.take()?;
-        let settled = self.is_confirmed_by(&flight, object);
-        self.refusals = 0;
-        self.refusal = None;
-        self.idle_conflicts = 0;
+    pub(crate) fn on_write_applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
+        let in_flight = self.in_flight.take()?;
+        let settled = self.is_confirmed_by(&in_flight, object);
+        self.rejections = 0;
+        self.last_rejection = None;
+        self.spurious_conflicts = 0;
         self.batch_max = BATCH_CHANGES_MAX;
         self.written_at = now;
-        self.open_wanted &= !flight.write.status.open;
+        self.open_wanted &= !in_flight.write.status.open;
         // The caller observes the object next. If it is already cached, only the usage has changed.
-        if !self.is_news(object) {
-            self.sum_up();
+        if !self.is_newer(object) {
+            self.recompute_usage();
         }
         Some(Applied {
-            purpose: flight.purpose,
-            opened: flight.write.status.open,
+            purpose: in_flight.purpose,
+            opened: in_flight.write.status.open,
             settled,
-            holders: flight
+            holders: in_flight
                 .adds
                 .into_keys()
-                .chain(flight.removes.into_keys())
+                .chain(in_flight.removes.into_keys())
                 .collect(),
         })
     }
 
-    fn send_again(&mut self) -> Answered {
-        match &mut self.flight {
-            Some(flight) if flight.resends < UNKNOWN_RESENDS_MAX => {
-                flight.resends = flight.resends.saturating_add(1);
-                Answered::Again(Box::new(flight.write.clone()))
+    fn resend(&mut self) -> WriteFollowUp {
+        match &mut self.in_flight {
+            Some(in_flight) if in_flight.resends < UNKNOWN_RESENDS_MAX => {
+                in_flight.resends = in_flight.resends.saturating_add(1);
+                WriteFollowUp::Resend(Box::new(in_flight.write.clone()))
             }
-            _ => self.doubt_flight(),
+            _ => self.mark_in_doubt(),
         }
     }
 
-    fn doubt_flight(&mut self) -> Answered {
-        if let Some(flight) = &mut self.flight {
-            flight.doubtful = true;
+    fn mark_in_doubt(&mut self) -> WriteFollowUp {
+        if let Some(in_flight) = &mut self.in_flight {
+            in_flight.in_doubt = true;
         }
-        self.doubt(Doubt::Unanswered);
-        Answered::Read
+        self.mark_stale(StaleReason::OutcomeUnknown);
+        WriteFollowUp::Read
     }
 
     /// Returns whether an in-doubt write was applied, given the object from a live read, or `None`
@@ -114,67 +119,72 @@ impl Limit {
     ///
     /// The write was applied if the status carries its batch.
     pub(crate) fn was_applied(&self, object: &LimitObject) -> Option<bool> {
-        let flight = self.flight.as_ref().filter(|flight| flight.doubtful)?;
+        let in_flight = self
+            .in_flight
+            .as_ref()
+            .filter(|in_flight| in_flight.in_doubt)?;
         let batch = object.status.read().and_then(|it| it.batch.as_ref());
-        Some(batch == Some(&flight.write.batch))
+        Some(batch == Some(&in_flight.write.batch))
     }
 
     /// Handles a write that failed validation.
     ///
     /// A single rejection may be a race with a spec change. From the second rejection on, the batch
     /// is halved until it contains only the offending change.
-    fn refused_by_rule(&mut self, message: &str, now: Tick) -> Answered {
-        self.refusals = self.refusals.saturating_add(1);
-        self.refusal = Some(message.into());
-        self.doubt(Doubt::Invalid);
+    fn on_invalid(&mut self, message: &str, now: Tick) -> WriteFollowUp {
+        self.rejections = self.rejections.saturating_add(1);
+        self.last_rejection = Some(message.into());
+        self.mark_stale(StaleReason::Invalid);
         let mut rejected = None;
-        if let Some(flight) = &mut self.flight
-            && self.refusals >= 2
+        if let Some(in_flight) = &mut self.in_flight
+            && self.rejections >= 2
         {
-            let changes = flight.adds.len().max(flight.removes.len());
-            self.no_write_before = now.after(back_off(self.refusals, self.key.name.as_str()));
+            let changes = in_flight.adds.len().max(in_flight.removes.len());
+            self.no_write_before = now.after(back_off(self.rejections, self.key.name.as_str()));
             self.batch_max = (changes / 2).max(1);
             if changes == 1
-                && let Some((uid, _)) = flight.adds.pop_first()
+                && let Some((uid, _)) = in_flight.adds.pop_first()
             {
-                self.refusals = 0;
+                self.rejections = 0;
                 self.batch_max = BATCH_CHANGES_MAX;
                 rejected = Some(uid);
             }
         }
         self.requeue();
-        rejected.map_or(Answered::Requeued, |uid| {
-            Answered::Rejected(uid, message.to_owned())
+        rejected.map_or(WriteFollowUp::Requeued, |uid| {
+            WriteFollowUp::Rejected(uid, message.to_owned())
         })
     }
 
     /// Requeues the changes of an in-flight write that is known not to have been applied.
     pub(crate) fn requeue(&mut self) {
-        if let Some(flight) = self.flight.take() {
-            for (uid, lease) in flight.adds {
+        if let Some(in_flight) = self.in_flight.take() {
+            for (uid, lease) in in_flight.adds {
                 self.adds.entry(uid).or_insert(lease);
             }
-            for (uid, leaving) in flight.removes {
+            for (uid, release) in in_flight.removes {
                 // Another controller may have replaced the lease with one that is not void.
-                if self.held.get(&uid) == Some(&leaving.lease) {
-                    self.removes.insert(uid, leaving);
+                if self.held.get(&uid) == Some(&release.lease) {
+                    self.removes.insert(uid, release);
                 }
             }
         }
-        self.sum_up();
+        self.recompute_usage();
     }
 
     /// Returns `true` if the limit needs no reconcile before the next event: the server stored the
     /// status exactly as sent, nothing is queued, and no status field depends on time.
-    fn is_confirmed_by(&self, flight: &super::Flight, object: &LimitObject) -> bool {
-        let status = &flight.write.status;
+    fn is_confirmed_by(&self, in_flight: &super::InFlightWrite, object: &LimitObject) -> bool {
+        let status = &in_flight.write.status;
         let sent = object.status.read() == Some(status);
-        let told = !self.look_again && self.refusals == 0 && flight.purpose == Purpose::Plain;
+        let is_plain = !self.reconcile_deferred
+            && self.rejections == 0
+            && in_flight.purpose == WritePurpose::Plain;
         let queued = !self.adds.is_empty() || !self.removes.is_empty();
         let level = self.decay().is_some() || status.level.is_some();
         let spec = self.spec();
-        let stays = spec.is_some_and(|it| it.family.is_none() && it.idle.is_none());
-        sent && told && !queued && !level && object.owner.is_none() && stays
+        let is_static = spec.is_some_and(|it| it.family.is_none() && it.idle.is_none());
+        sent && is_plain && !queued && !level && object.owner.is_none() && is_static
     }
 }
 
@@ -204,8 +214,8 @@ mod tests {
         }));
         ledger.handle(NOW, Command::LimitSeen(Box::new(gpu)));
         ledger.handle(NOW, Command::Lead { epoch: Epoch(1) });
-        let seen = pod("a", "gpu=1");
-        ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
+        let cached = pod("a", "gpu=1");
+        ledger.handle(NOW, Command::RequestSeen(Box::new(cached)));
         let write = only_write(&mut ledger).expect("the lease is written");
         (ledger, write)
     }
@@ -224,13 +234,13 @@ mod tests {
     }
 
     /// Returns the ledger's cached copy of the limit.
-    fn known(ledger: &Ledger) -> LimitObject {
+    fn cached_limit(ledger: &Ledger) -> LimitObject {
         let limit = ledger.context.limits.get(&limit("gpu"));
         let object = limit.and_then(|limit| limit.object());
         object.cloned().expect("the limit is cached")
     }
 
-    fn answer(ledger: &mut Ledger, write: &StatusWrite, outcome: WriteOutcome) {
+    fn respond(ledger: &mut Ledger, write: &StatusWrite, outcome: WriteOutcome) {
         let command = Command::StatusWritten {
             limit: write.limit.clone(),
             batch: write.batch.clone(),
@@ -241,15 +251,15 @@ mod tests {
 
     /// Responds that the server applied `write`.
     fn applied(ledger: &mut Ledger, write: &StatusWrite, change: impl FnOnce(&mut LimitObject)) {
-        let mut object = known(ledger);
+        let mut object = cached_limit(ledger);
         object.version = Version(object.version.0 + 1);
         object.status = Parsed::Read(Arc::clone(&write.status));
         change(&mut object);
-        answer(ledger, write, WriteOutcome::Applied(Box::new(object)));
+        respond(ledger, write, WriteOutcome::Applied(Box::new(object)));
     }
 
-    fn is_looked_at(ledger: &Ledger) -> bool {
-        ledger.work.has_limit(&limit("gpu"))
+    fn is_enqueued(ledger: &Ledger) -> bool {
+        ledger.work_queue.has_limit(&limit("gpu"))
     }
 
     #[test]
@@ -257,15 +267,18 @@ mod tests {
         let (mut ledger, write) = granting_a();
         assert_eq!(write.status.leases.len(), 1);
         applied(&mut ledger, &write, |_| {});
-        assert!(!is_looked_at(&ledger));
-        assert!(ledger.work.has_request(&"uid-a".into()), "the gate is next");
+        assert!(!is_enqueued(&ledger));
+        assert!(
+            ledger.work_queue.has_request(&"uid-a".into()),
+            "the gate is next"
+        );
     }
 
     /// The server applied nothing, so no read is needed and the next write is a new batch.
     #[test]
     fn what_an_overloaded_server_rejects_is_sent_again_without_a_read() {
         let (mut ledger, write) = granting_a();
-        answer(&mut ledger, &write, WriteOutcome::Busy);
+        respond(&mut ledger, &write, WriteOutcome::Busy);
         assert_eq!(ledger.poll_effect(), None, "the limit backs off");
         let later = Now {
             tick: NOW.tick.after(BACKOFF_MIN),
@@ -302,28 +315,28 @@ mod tests {
     #[test]
     fn a_write_without_an_answer_is_sent_again_as_it_was() {
         let (mut ledger, mut write) = granting_a();
-        let mut gpu = known(&ledger);
-        let mut show = |ledger: &mut Ledger, edits: i64| {
+        let mut gpu = cached_limit(&ledger);
+        let mut deliver = |ledger: &mut Ledger, edits: i64| {
             gpu.version.0 += 1;
             gpu.generation += edits;
             ledger.handle(NOW, Command::LimitSeen(Box::new(gpu.clone())));
         };
         // Another writer keeps changing the object, but no field that the status depends on.
         while let Guard::Version(_) = write.guard {
-            show(&mut ledger, 0);
-            answer(&mut ledger, &write, WriteOutcome::Conflict);
+            deliver(&mut ledger, 0);
+            respond(&mut ledger, &write, WriteOutcome::Conflict);
             write = only_write(&mut ledger).expect("the write is retried");
         }
-        show(&mut ledger, 1);
-        answer(&mut ledger, &write, WriteOutcome::Unknown);
+        deliver(&mut ledger, 1);
+        respond(&mut ledger, &write, WriteOutcome::Unknown);
         assert_eq!(only_write(&mut ledger), Some(write));
     }
 
     #[test]
     fn a_pod_that_comes_during_a_write_is_counted_by_the_next() {
         let (mut ledger, write) = granting_a();
-        let seen = pod("b", "gpu=1");
-        ledger.handle(NOW, Command::RequestSeen(Box::new(seen)));
+        let cached = pod("b", "gpu=1");
+        ledger.handle(NOW, Command::RequestSeen(Box::new(cached)));
         assert_eq!(only_write(&mut ledger), None, "a write is in flight");
         applied(&mut ledger, &write, |_| {});
         assert_eq!(
@@ -347,21 +360,21 @@ mod tests {
             object.generation = 2;
             object.spec = Parsed::Read(limit_spec(2));
         });
-        assert!(is_looked_at(&ledger));
+        assert!(is_enqueued(&ledger));
         let (mut ledger, write) = granting_a();
         applied(&mut ledger, &write, |object| {
             let mut status = (*write.status).clone();
             status.extra = Some("{\"theirs\":1}".into());
             object.status = Parsed::Read(Arc::new(status));
         });
-        assert!(is_looked_at(&ledger));
+        assert!(is_enqueued(&ledger));
     }
 
     #[test]
     fn a_status_of_a_later_format_gets_its_conditions_alone() {
         let (mut ledger, write) = granting_a();
         applied(&mut ledger, &write, |_| {});
-        let mut object = known(&ledger);
+        let mut object = cached_limit(&ledger);
         let mut later = (*write.status).clone();
         later.schema = bounds::STATUS_SCHEMA + 1;
         for (version, status) in [
@@ -370,11 +383,11 @@ mod tests {
         ] {
             object.version = Version(version);
             object.status = status;
-            let seen = Command::LimitSeen(Box::new(object.clone()));
-            ledger.handle(NOW, seen.clone());
-            let words = only_words(&mut ledger).expect("the conditions are written");
-            let reason = |kind: &str| words.conditions.get(kind).map(|it| it.reason.to_string());
-            assert_eq!(words.version, object.version);
+            let cached = Command::LimitSeen(Box::new(object.clone()));
+            ledger.handle(NOW, cached.clone());
+            let written = only_conditions(&mut ledger).expect("the conditions are written");
+            let reason = |kind: &str| written.conditions.get(kind).map(|it| it.reason.to_string());
+            assert_eq!(written.version, object.version);
             assert_eq!(reason("Ready").as_deref(), Some("Quarantined"));
             assert_eq!(reason("Quarantined").as_deref(), Some("NotUnderstood"));
             // The limit keeps its holder, and the watch delivers the written conditions.
@@ -382,23 +395,23 @@ mod tests {
             assert_eq!(limit.holders().count(), 1);
             object.version = Version(version + 1);
             if let Parsed::Read(status) = &mut object.status {
-                Arc::make_mut(status).conditions = words.conditions;
+                Arc::make_mut(status).conditions = written.conditions;
             }
             ledger.handle(NOW, Command::LimitSeen(Box::new(object.clone())));
-            assert_eq!(only_words(&mut ledger), None);
+            assert_eq!(only_conditions(&mut ledger), None);
         }
     }
 
     /// Returns the pending conditions-only write, asserting that no full status is written.
-    fn only_words(ledger: &mut Ledger) -> Option<LimitWords> {
+    fn only_conditions(ledger: &mut Ledger) -> Option<LimitConditions> {
         let effects = std::iter::from_fn(|| ledger.poll_effect());
-        let mut words = effects.filter_map(|effect| match effect {
-            Effect::DescribeLimit(words) => Some(*words),
+        let mut written = effects.filter_map(|effect| match effect {
+            Effect::DescribeLimit(written) => Some(*written),
             Effect::WriteStatus(write) => panic!("{write:?}"),
             _ => None,
         });
-        let first = words.next();
-        assert_eq!(words.next(), None, "once");
+        let first = written.next();
+        assert_eq!(written.next(), None, "once");
         first
     }
 }

@@ -8,17 +8,17 @@ use crate::messages::SATURATED;
 
 /// The most urgent difference between the next status and the last one, ignoring the level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Change {
+pub(super) enum StatusDiff {
     Nothing,
     /// Only the number of waiting requests differs.
-    Count,
+    WaitingCount,
     /// Only informational fields differ.
-    Shown,
+    Cosmetic,
     /// Holders, tokens or other fields that controllers rely on differ. The write cannot wait.
     Holders,
 }
 
-impl Change {
+impl StatusDiff {
     pub(super) fn between(base: &LimitState, next: &LimitState) -> Self {
         // Destructure exhaustively, so that a new field cannot be overlooked.
         let LimitState {
@@ -44,7 +44,7 @@ impl Change {
             conditions,
             extra,
         } = base;
-        let holders = *leases == next.leases
+        let same_holders = *leases == next.leases
             && *adopted == next.adopted
             && *last_token == next.last_token
             && *fenced == next.fenced
@@ -57,23 +57,23 @@ impl Change {
             && *extra == next.extra
             // A worker that is no longer needed may stay in the status for a while.
             && next.workers.is_subset(workers);
-        let shown = *in_use == next.in_use
+        let same_cosmetic = *in_use == next.in_use
             && *observed_generation == next.observed_generation
-            && (*conditions == next.conditions || are_alike(base, next))
+            && (*conditions == next.conditions || conditions_match(base, next))
             && *workers == next.workers;
-        match (holders, shown, *waiting == next.waiting) {
+        match (same_holders, same_cosmetic, *waiting == next.waiting) {
             (false, _, _) => Self::Holders,
-            (true, false, _) => Self::Shown,
-            (true, true, false) => Self::Count,
+            (true, false, _) => Self::Cosmetic,
+            (true, true, false) => Self::WaitingCount,
             (true, true, true) => Self::Nothing,
         }
     }
 }
 
 /// Returns `true` if the conditions are equal, ignoring the one derived from the level.
-fn are_alike(base: &LimitState, next: &LimitState) -> bool {
-    let follows = |kind: &str| next.taken.is_some() && kind == SATURATED;
+fn conditions_match(base: &LimitState, next: &LimitState) -> bool {
+    let is_derived = |kind: &str| next.taken.is_some() && kind == SATURATED;
     let [base, next] = [base, next].map(|it| it.conditions.iter());
-    let [base, next] = [base, next].map(|all| all.filter(|(kind, _)| !follows(kind)));
+    let [base, next] = [base, next].map(|all| all.filter(|(kind, _)| !is_derived(kind)));
     base.eq(next)
 }

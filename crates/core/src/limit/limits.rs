@@ -21,7 +21,7 @@ impl Limits {
     }
 
     /// Returns the limit with this key, inserting a placeholder if it is unknown.
-    pub(crate) fn at(&mut self, key: &LimitKey) -> &mut Limit {
+    pub(crate) fn get_or_insert(&mut self, key: &LimitKey) -> &mut Limit {
         let new = || Limit::new(key.clone());
         self.0.entry(key.clone()).or_insert_with(new)
     }
@@ -35,7 +35,7 @@ impl Limits {
     }
 
     /// Returns the keys with the same kind and namespace as `key`.
-    pub(crate) fn beside<'a>(&'a self, key: &'a LimitKey) -> impl Iterator<Item = &'a LimitKey> {
+    pub(crate) fn siblings<'a>(&'a self, key: &'a LimitKey) -> impl Iterator<Item = &'a LimitKey> {
         let first = LimitKey::new(key.kind, key.namespace.clone(), "".into());
         let keys = self.0.range(first..).map(|(key, _)| key);
         keys.take_while(|it| it.kind == key.kind && it.namespace == key.namespace)
@@ -48,7 +48,7 @@ impl Limits {
     pub(crate) fn namesakes(
         &self,
         key: &LimitKey,
-        searched: usize,
+        max_namespaces: usize,
     ) -> impl Iterator<Item = &LimitKey> {
         let (kind, name) = (key.kind, key.name.clone());
         let from = move |namespace: Name| {
@@ -58,24 +58,24 @@ impl Limits {
         };
         // Appending NUL yields the smallest name that sorts after this namespace.
         let after = move |last: &&LimitKey| from(format!("{}\0", last.namespace).into());
-        let namespaces = std::iter::successors(from("".into()), after).take(searched);
-        let there = namespaces.filter_map(move |it| {
+        let namespaces = std::iter::successors(from("".into()), after).take(max_namespaces);
+        let matches = namespaces.filter_map(move |it| {
             let namesake = LimitKey::new(kind, it.namespace.clone(), name.clone());
             self.0.get_key_value(&namesake).map(|(key, _)| key)
         });
         let own = key.namespace.clone();
-        there.filter(move |it| it.namespace != own)
+        matches.filter(move |it| it.namespace != own)
     }
 
     /// Returns the interned copy of `key`, which is cheaper to compare.
-    pub(crate) fn own_key(&self, key: &LimitKey) -> LimitKey {
-        let known = self.0.get_key_value(key);
-        known.map_or(key, |(known, _)| known).clone()
+    pub(crate) fn intern_key(&self, key: &LimitKey) -> LimitKey {
+        let interned = self.0.get_key_value(key);
+        interned.map_or(key, |(interned, _)| interned).clone()
     }
 
     /// Drops a limit that does not exist and that no request names.
-    pub(crate) fn forget_if_idle(&mut self, key: &LimitKey) {
-        if self.0.get(key).is_some_and(Limit::is_idle) {
+    pub(crate) fn remove_if_unused(&mut self, key: &LimitKey) {
+        if self.0.get(key).is_some_and(Limit::is_unused) {
             self.0.remove(key);
         }
     }
@@ -96,7 +96,7 @@ impl Limits {
     }
 
     /// Returns the family and worker name if `key` names a worker limit of an existing family.
-    pub(crate) fn family_above(&self, key: &LimitKey) -> Option<(LimitKey, Name)> {
+    pub(crate) fn parent_family(&self, key: &LimitKey) -> Option<(LimitKey, Name)> {
         key.parent()
             .filter(|(family, _)| self.family(family).is_some())
     }
@@ -114,7 +114,7 @@ impl Limits {
     pub(crate) fn may_be_worker_of(&self, worker: &LimitKey, family: &LimitKey) -> bool {
         let object = self.get(worker).and_then(Limit::object);
         let owner = object.and_then(|object| object.owner.as_ref());
-        owner.is_some_and(Owner::is_lost) || self.is_worker_of(worker, family)
+        owner.is_some_and(Owner::is_orphaned) || self.is_worker_of(worker, family)
     }
 
     /// Returns the limits whose keys are worker keys of `family`.
@@ -127,21 +127,26 @@ impl Limits {
     }
 
     /// Returns the reason why a worker limit that a request needs does not exist.
-    pub(crate) fn why_no_worker(&self, family: &LimitKey, worker: &Name, key: &LimitKey) -> Cause {
+    pub(crate) fn missing_worker_cause(
+        &self,
+        family: &LimitKey,
+        worker: &Name,
+        key: &LimitKey,
+    ) -> Cause {
         let reserved = self
             .get(family)
             .and_then(|limit| Some(&limit.status()?.workers));
-        let most = self.family(family).map_or(0, |spec| spec.workers_max);
-        let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= most);
-        match self.get(key).and_then(|limit| limit.refusal.clone()) {
+        let max = self.family(family).map_or(0, |spec| spec.workers_max);
+        let full = reserved.is_some_and(|all| !all.contains(worker) && all.len() >= max);
+        match self.get(key).and_then(|limit| limit.last_rejection.clone()) {
             _ if full => Cause::TooManyWorkers(family.clone()),
-            Some(why) => Cause::ChildRefused(key.clone(), why),
+            Some(message) => Cause::ChildRefused(key.clone(), message),
             None => Cause::ChildPending(key.clone()),
         }
     }
 
     /// Returns the reason an operator gave for quarantining the family of this worker limit.
-    pub(crate) fn family_set_aside(&self, worker: &LimitObject) -> Option<Arc<str>> {
+    pub(crate) fn family_quarantine(&self, worker: &LimitObject) -> Option<Arc<str>> {
         let owner = &worker.owner.as_ref()?.uid;
         let (family, _) = worker.key.parent()?;
         let family = self.get(&family)?.object()?;
@@ -166,12 +171,12 @@ mod tests {
             ("ns", "gpu"),
             ("z", "gpu"),
         ] {
-            limits.at(&key(LimitKind::Limit, namespace, name));
+            limits.get_or_insert(&key(LimitKind::Limit, namespace, name));
         }
-        limits.at(&key(LimitKind::Lock, "b", "gpu"));
-        let found = |kind, searched| {
+        limits.get_or_insert(&key(LimitKind::Lock, "b", "gpu"));
+        let found = |kind, max_namespaces| {
             let missing = key(kind, "ns", "gpu");
-            let found = limits.namesakes(&missing, searched);
+            let found = limits.namesakes(&missing, max_namespaces);
             found.map(|it| it.namespace.to_string()).collect::<Vec<_>>()
         };
         assert_eq!(found(LimitKind::Limit, 10), ["a-b", "z"]);

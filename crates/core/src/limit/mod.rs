@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 use crate::data::bounds::{BATCH_CHANGES_MAX, LEASES_MAX};
 use crate::data::{
-    Batch, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Name, Outside, ReusePurpose,
-    Tick, Token, Uid, Units, Version,
+    Batch, ExternalUsage, Lease, LimitKey, LimitObject, LimitSpec, LimitState, Mode, Name,
+    ReusePurpose, Tick, Token, Uid, Units, Version,
 };
 use crate::messages::Conditions;
 
@@ -50,59 +50,59 @@ mod write;
 
 pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
-pub(crate) use read::Doubt;
+pub(crate) use read::StaleReason;
 pub(crate) use values::{
-    Answered, Applied, Changes, Chore, Former, NewLease, NextWrite, Purpose, Reading, Recount,
-    Shown, WorkerWants, WriteContext,
+    Applied, ChildAction, ConfirmedState, DesiredWorker, LimitDelta, NewLease, NextWrite,
+    ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
 };
 pub(crate) use worker::worker_spec;
 
-use rate::Gauge;
+use rate::LeakyBucket;
 use read::LiveRead;
-use sums::{Leaving, Taken};
-use worker::Worker;
-use write::Flight;
+use sums::{PendingRelease, Usage};
+use worker::WorkerState;
+use write::InFlightWrite;
 
 /// A limit or lock and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Limit {
     key: LimitKey,
     /// The latest version received from the server, or `None` if no object with this name is known.
-    seen: Option<LimitObject>,
+    cached: Option<LimitObject>,
     /// Index of the `leases` and `adopted` entries in the status of `cached`.
     held: BTreeMap<Uid, Arc<Lease>>,
     /// Leases queued for writing. Boxed, because a `BTreeMap` allocates eleven entries at a time.
     adds: BTreeMap<Uid, Box<NewLease>>,
     /// Leases queued for removal or shrinking. Each entry applies only to the exact lease it was
     /// created for.
-    removes: BTreeMap<Uid, Leaving>,
+    removes: BTreeMap<Uid, PendingRelease>,
     /// The status write in flight.
-    flight: Option<Flight>,
-    taken: Taken,
+    in_flight: Option<InFlightWrite>,
+    usage: Usage,
     /// The level of used slots, timed by this process's clock.
-    gauge: Gauge,
+    bucket: LeakyBucket,
     /// The batch of the last status computed here, and the time to which its level refers.
-    composed: Option<(Batch, Tick)>,
+    last_computed: Option<(Batch, Tick)>,
     /// When the last write was applied.
     written_at: Tick,
     /// When the limit may make a cosmetic write, if one is scheduled.
-    turn: Option<Tick>,
+    paced_write_at: Option<Tick>,
     /// Whether a reconcile was deferred until the in-flight write completes.
-    look_again: bool,
+    reconcile_deferred: bool,
     /// Whether a request is waiting for `open` to be written.
     open_wanted: bool,
     read: LiveRead,
-    recount: Recount,
+    recount: RecountPhase,
     /// When the object was first observed, or `None` once the watch has delivered it.
-    came_at: Option<Tick>,
+    unwatched_since: Option<Tick>,
     /// The final state of the previous incarnation, if the watch delivered its deletion.
-    former: Option<Former>,
+    tombstone: Option<Tombstone>,
     /// The earliest time for the next write.
     no_write_before: Tick,
     /// The number of consecutive rejected writes.
-    refusals: u32,
+    rejections: u32,
     /// The last rejection message, reported in the condition.
-    refusal: Option<Arc<str>>,
+    last_rejection: Option<Arc<str>>,
     /// The maximum number of changes in the next write. Halved whenever a write is rejected as
     /// invalid.
     batch_max: usize,
@@ -110,20 +110,20 @@ pub(crate) struct Limit {
     conflict_base: Option<(i64, Option<Batch>)>,
     /// The number of consecutive conflicts in which neither the spec nor the last controller batch
     /// had changed.
-    idle_conflicts: u32,
+    spurious_conflicts: u32,
     /// Tokens up to this one may have been issued to a holder that is missing from the status.
     tokens_from: Token,
     /// Whether the status has an epoch that no leader can have reached.
-    epoch_absurd: bool,
+    epoch_implausible: bool,
     /// Whether the loop guard has suspended this limit.
-    endless: bool,
+    suspended: bool,
     /// The last conditions written without the rest of the status, and the version they were
     /// written for.
-    words: Option<(Version, Arc<Conditions>)>,
+    last_conditions: Option<(Version, Arc<Conditions>)>,
     /// State used only by worker limits.
-    worker: Worker,
+    worker: WorkerState,
     /// The reason an operator gave for quarantining this limit's family.
-    family_set_aside: Option<Arc<str>>,
+    family_quarantine: Option<Arc<str>>,
     /// For a family, the workers whose limits are needed.
     workers_wanted: BTreeSet<Name>,
     /// Requests to reconcile when this limit changes.
@@ -132,64 +132,64 @@ pub(crate) struct Limit {
     /// leases.
     settling: BTreeMap<Uid, Tick>,
     /// When the remaining settle times were last written to the status.
-    settling_noted: Option<Tick>,
+    settling_written_at: Option<Tick>,
 }
 
 impl Limit {
     fn new(key: LimitKey) -> Self {
         Self {
             key,
-            seen: None,
+            cached: None,
             held: BTreeMap::new(),
             adds: BTreeMap::new(),
             removes: BTreeMap::new(),
-            flight: None,
-            taken: Taken::default(),
-            gauge: Gauge::EMPTY,
-            composed: None,
+            in_flight: None,
+            usage: Usage::default(),
+            bucket: LeakyBucket::EMPTY,
+            last_computed: None,
             written_at: Tick(0),
-            turn: None,
-            look_again: false,
+            paced_write_at: None,
+            reconcile_deferred: false,
             open_wanted: false,
             read: LiveRead::default(),
-            recount: Recount::Needed,
-            came_at: None,
-            former: None,
+            recount: RecountPhase::Needed,
+            unwatched_since: None,
+            tombstone: None,
             no_write_before: Tick(0),
-            refusals: 0,
-            refusal: None,
+            rejections: 0,
+            last_rejection: None,
             batch_max: BATCH_CHANGES_MAX,
             conflict_base: None,
-            idle_conflicts: 0,
+            spurious_conflicts: 0,
             tokens_from: Token::default(),
-            epoch_absurd: false,
-            endless: false,
-            words: None,
-            worker: Worker::default(),
-            family_set_aside: None,
+            epoch_implausible: false,
+            suspended: false,
+            last_conditions: None,
+            worker: WorkerState::default(),
+            family_quarantine: None,
             workers_wanted: BTreeSet::new(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
-            settling_noted: None,
+            settling_written_at: None,
         }
     }
 
     /// Returns `true` if an object with this name is known.
     pub(crate) fn exists(&self) -> bool {
-        self.seen.is_some()
+        self.cached.is_some()
     }
 
     /// Returns the latest known version of the object.
     pub(crate) fn object(&self) -> Option<&LimitObject> {
-        self.seen.as_ref()
+        self.cached.as_ref()
     }
 
     pub(crate) fn spec(&self) -> Option<&LimitSpec> {
-        self.seen.as_ref()?.spec.read()
+        self.cached.as_ref()?.spec.read()
     }
 
     pub(crate) fn status(&self) -> Option<&LimitState> {
-        self.seen.as_ref()?.status.read().map(|status| &**status)
+        self.cached.as_ref()?.status.read().map(|status| &**status)
     }
 
     pub(crate) fn mode(&self) -> Option<Mode> {
@@ -202,7 +202,7 @@ impl Limit {
     }
 
     pub(crate) fn is_deleting(&self) -> bool {
-        self.seen.as_ref().is_some_and(|seen| seen.deleting)
+        self.cached.as_ref().is_some_and(|cached| cached.deleting)
     }
 
     /// Returns `true` if the limit exists and lets requests through without a lease.
@@ -218,7 +218,7 @@ impl Limit {
 
     /// Returns `true` if leaseless grants, made because the limit is Disabled, are still valid.
     pub(crate) fn lets_through(&self) -> bool {
-        self.is_disabled() && self.set_aside().is_none()
+        self.is_disabled() && self.manual_quarantine().is_none()
     }
 
     /// Returns `true` if any controller has written the status.
@@ -227,25 +227,31 @@ impl Limit {
     }
 
     /// Returns when the object was first observed, if the watch has not delivered it yet.
-    pub(crate) fn came_at(&self) -> Option<Tick> {
-        self.came_at
+    pub(crate) fn unwatched_since(&self) -> Option<Tick> {
+        self.unwatched_since
     }
 
     /// Records that the watch has delivered this object. Returns `true` the first time.
-    pub(crate) fn note_shown(&mut self, uid: &Uid) -> bool {
-        let is_same = self.seen.as_ref().is_some_and(|seen| seen.uid == *uid);
-        is_same && self.came_at.take().is_some()
+    pub(crate) fn mark_watched(&mut self, uid: &Uid) -> bool {
+        let is_same = self
+            .cached
+            .as_ref()
+            .is_some_and(|cached| cached.uid == *uid);
+        is_same && self.unwatched_since.take().is_some()
     }
 
     /// Returns `true` if the recount is complete, so the limit may grant.
     pub(crate) fn is_counted(&self) -> bool {
-        self.recount == Recount::Done
+        self.recount == RecountPhase::Done
     }
 
     /// Returns `true` if the status may be overwritten: it parses, is not from a later schema
     /// version, and has a plausible epoch.
     pub(crate) fn is_writable(&self) -> bool {
-        !self.epoch_absurd && self.status().is_some_and(|status| !status.is_later())
+        !self.epoch_implausible
+            && self
+                .status()
+                .is_some_and(|status| !status.has_newer_schema())
     }
 
     /// Returns `true` if the limit is still granting, so a queued lease can still be written.
@@ -259,7 +265,7 @@ impl Limit {
     /// Returns `true` if an operator has released this holder, because it has terminated or its
     /// slots are to be freed regardless.
     pub(crate) fn is_released(&self, uid: &Uid) -> bool {
-        let released = self.seen.as_ref().map(|seen| &seen.released);
+        let released = self.cached.as_ref().map(|cached| &cached.released);
         released.is_some_and(|released| released.contains(uid))
     }
 
@@ -274,9 +280,9 @@ impl Limit {
     }
 
     /// Returns `true` if this holder's lease is queued for removal.
-    pub(crate) fn is_leaving(&self, uid: &Uid) -> bool {
-        let leaving = self.removes.get(uid);
-        leaving.is_some_and(|leaving| leaving.keeps.is_none())
+    pub(crate) fn is_releasing(&self, uid: &Uid) -> bool {
+        let release = self.removes.get(uid);
+        release.is_some_and(|release| release.retained.is_none())
     }
 
     /// Returns `true` if a lease for this holder is queued.
@@ -286,23 +292,23 @@ impl Limit {
 
     /// Returns `true` if slots are reserved for this holder pending confirmation that it is
     /// running.
-    pub(crate) fn is_doubtful(&self, uid: &Uid) -> bool {
-        self.adds.get(uid).is_some_and(|lease| lease.is_doubtful)
+    pub(crate) fn is_unconfirmed(&self, uid: &Uid) -> bool {
+        self.adds.get(uid).is_some_and(|lease| lease.is_unconfirmed)
     }
 
     /// Returns `true` if the in-flight write may still create a lease for this holder.
     pub(crate) fn may_write(&self, uid: &Uid) -> bool {
-        let flight = self.flight.as_ref();
-        flight.is_some_and(|flight| flight.adds.contains_key(uid))
+        let in_flight = self.in_flight.as_ref();
+        in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid))
     }
 
     /// Returns the reported usage outside Sluice, if any.
-    pub(crate) fn outside(&self) -> Option<Outside> {
-        self.seen.as_ref()?.counted_outside()
+    pub(crate) fn outside(&self) -> Option<ExternalUsage> {
+        self.cached.as_ref()?.counted_outside()
     }
 
     /// Returns the capacity minus the usage outside Sluice.
-    fn room(&self) -> Units {
+    fn usable_capacity(&self) -> Units {
         let outside = self.outside().map_or(0, |outside| outside.units);
         self.capacity().saturating_sub(outside)
     }
@@ -310,13 +316,13 @@ impl Limit {
     /// Returns the units that are free now: not held, about to be held, used outside Sluice or
     /// waiting to be refilled.
     pub(crate) fn free(&self, now: Tick) -> Units {
-        let taken = self.taken.units.saturating_add(self.used_up(now));
-        self.room().saturating_sub(taken)
+        let usage = self.usage.units.saturating_add(self.unrefilled(now));
+        self.usable_capacity().saturating_sub(usage)
     }
 
     /// Returns the units held in excess of the usable capacity.
     pub(crate) fn excess(&self) -> Units {
-        self.taken.units.saturating_sub(self.room())
+        self.usage.units.saturating_sub(self.usable_capacity())
     }
 
     /// Returns `true` if a client must not reuse its lease for another acquisition, because a new
@@ -328,7 +334,7 @@ impl Limit {
             ReusePurpose::Takeover => false,
             ReusePurpose::Rate => {
                 lease.comes_back.is_none()
-                    || lease.comes_back != self.part_of_rate(lease.amount.units())
+                    || lease.comes_back != self.allotment_rate(lease.amount.units())
             }
         });
         self.mode() != Some(Mode::Active)
@@ -339,34 +345,34 @@ impl Limit {
 
     /// Requests a status write that sets `open`. Pods are let through uncounted only after that
     /// write.
-    pub(crate) fn open_up(&mut self) {
+    pub(crate) fn request_open(&mut self) {
         self.open_wanted |= !self.is_open();
     }
 
-    pub(crate) fn recount(&self) -> &Recount {
+    pub(crate) fn recount(&self) -> &RecountPhase {
         &self.recount
     }
 
     /// Sets the recount phase, as driven by `ledger/recount.rs`. Returns the previous phase.
-    pub(crate) fn set_recount(&mut self, recount: Recount) -> Recount {
+    pub(crate) fn set_recount(&mut self, recount: RecountPhase) -> RecountPhase {
         std::mem::replace(&mut self.recount, recount)
     }
 
     /// Returns the final state of the previous incarnation, if known, which lists the holders it
     /// may have granted.
-    pub(crate) fn former(&self) -> Option<&Former> {
-        self.former.as_ref()
+    pub(crate) fn tombstone(&self) -> Option<&Tombstone> {
+        self.tombstone.as_ref()
     }
 
     /// Returns `true` if more holders are running than a status can list, and if so reports that in
     /// the limit's condition.
-    pub(crate) fn refuse_running(&mut self, running: usize) -> bool {
-        self.sum_up();
-        let too_many = running.max(self.taken.holders) > LEASES_MAX;
+    pub(crate) fn check_too_many_running(&mut self, running: usize) -> bool {
+        self.recompute_usage();
+        let too_many = running.max(self.usage.holders) > LEASES_MAX;
         if too_many {
-            let why =
+            let message =
                 format!("{running} holders are running, more than the maximum of {LEASES_MAX}");
-            self.refusal = Some(why.into());
+            self.last_rejection = Some(message.into());
         }
         too_many
     }

@@ -7,69 +7,69 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Changes, Former, Limit, Recount};
+use super::{Limit, LimitDelta, RecountPhase, Tombstone};
 use crate::data::{Admits, Epoch, FamilySpec, LimitObject, LimitState, Name, Tick, Uid, Units};
 
 impl Limit {
     /// Returns `true` if `object` is newer than the cached version.
-    pub(crate) fn is_news(&self, object: &LimitObject) -> bool {
-        let seen = self.seen.as_ref();
-        seen.is_none_or(|seen| object.version > seen.version)
+    pub(crate) fn is_newer(&self, object: &LimitObject) -> bool {
+        let cached = self.cached.as_ref();
+        cached.is_none_or(|cached| object.version > cached.version)
     }
 
     /// Applies a new version.
     ///
     /// Epochs at or above `horizon` are implausible. `family_quarantine` is the reason an operator
     /// gave for quarantining this limit's family.
-    pub(crate) fn see(
+    pub(crate) fn observe(
         &mut self,
         object: LimitObject,
-        family_set_aside: Option<Arc<str>>,
+        family_quarantine: Option<Arc<str>>,
         horizon: Epoch,
         process: &Name,
         now: Tick,
-    ) -> Changes {
-        let mut changes = Changes::default();
-        let seen = self.seen.as_ref();
-        let is_same = seen.is_some_and(|seen| seen.uid == object.uid);
-        changes.is_other = !is_same;
-        changes.is_reshaped = !is_same
-            || seen.and_then(family_of) != family_of(&object)
-            || seen.and_then(owner_of) != owner_of(&object)
-            || seen.and_then(admits_of) != admits_of(&object);
+    ) -> LimitDelta {
+        let mut delta = LimitDelta::default();
+        let cached = self.cached.as_ref();
+        let is_same = cached.is_some_and(|cached| cached.uid == object.uid);
+        delta.is_replaced = !is_same;
+        delta.is_reshaped = !is_same
+            || cached.and_then(family_of) != family_of(&object)
+            || cached.and_then(owner_of) != owner_of(&object)
+            || cached.and_then(admits_of) != admits_of(&object);
         if !is_same {
-            self.begin_incarnation(&mut changes);
-            self.came_at = Some(now);
+            self.reset_incarnation(&mut delta);
+            self.unwatched_since = Some(now);
         }
-        self.index(&object, &mut changes);
-        self.family_set_aside = family_set_aside;
-        let seen = self.seen.as_ref();
-        changes.set_aside =
-            seen.and_then(|seen| seen.set_aside.as_ref()) != object.set_aside.as_ref();
-        let is_edited = seen.is_none_or(|seen| seen.generation != object.generation);
+        self.reindex(&object, &mut delta);
+        self.family_quarantine = family_quarantine;
+        let cached = self.cached.as_ref();
+        delta.manual_quarantine =
+            cached.and_then(|cached| cached.set_aside.as_ref()) != object.set_aside.as_ref();
+        let is_edited = cached.is_none_or(|cached| cached.generation != object.generation);
         let is_touched = is_edited
-            || seen.is_none_or(|seen| {
-                seen.deleting != object.deleting
-                    || seen.released != object.released
-                    || seen.spec != object.spec
-                    || seen.set_aside != object.set_aside
-                    || units_outside(seen) != units_outside(&object)
+            || cached.is_none_or(|cached| {
+                cached.deleting != object.deleting
+                    || cached.released != object.released
+                    || cached.spec != object.spec
+                    || cached.set_aside != object.set_aside
+                    || units_outside(cached) != units_outside(&object)
             });
         let was_quarantined = self.quarantine().is_some();
-        let recounted = self.follow_recount(&object, is_edited, process);
-        self.gauge = self.gauge_of(&object, now);
-        self.seen = Some(object);
-        self.judge_epoch(horizon);
+        let recounted = self.update_recount(&object, is_edited, process);
+        self.bucket = self.bucket_for(&object, now);
+        self.cached = Some(object);
+        self.validate_epoch(horizon);
         self.worker.is_absent = false;
-        self.sum_up();
-        changes.quarantine = self.quarantine().is_some() != was_quarantined;
-        changes.concerns_all = is_touched || changes.is_reshaped || recounted || changes.quarantine;
-        changes
+        self.recompute_usage();
+        delta.quarantine = self.quarantine().is_some() != was_quarantined;
+        delta.affects_all = is_touched || delta.is_reshaped || recounted || delta.quarantine;
+        delta
     }
 
     /// Starts or completes the recount according to the new version. Returns `true` if it did
     /// either.
-    fn follow_recount(&mut self, object: &LimitObject, is_edited: bool, process: &Name) -> bool {
+    fn update_recount(&mut self, object: &LimitObject, is_edited: bool, process: &Name) -> bool {
         let flags = |status: &LimitState| (status.fenced, status.open);
         let (was_counted, was_open) = self.status().map(flags).unwrap_or_default();
         let status = object.status.read();
@@ -77,7 +77,7 @@ impl Limit {
         // The holders of the previous incarnation matter only to the first recount. A recount after
         // `open` covers all requests.
         if is_counted || is_open {
-            self.former = None;
+            self.tombstone = None;
         }
         // The limit may have been Disabled since a recount started, perhaps too briefly to be
         // observed. Pods may then have been let through, which makes that recount's list stale.
@@ -85,60 +85,60 @@ impl Limit {
         // process may have written such a status without this one observing it.
         let leader = status.and_then(|status| status.leader.as_ref());
         let missed = is_edited && leader != Some(process);
-        let begins =
+        let starts =
             !is_counted && (was_counted || self.is_counted() || (is_open && !was_open) || missed);
         // A holder found running during the recount's final write is missing from that write, so it
         // must be reconciled again.
-        let ended = is_counted && !self.is_counted();
+        let completed = is_counted && !self.is_counted();
         if is_counted {
-            self.recount = Recount::Done;
-        } else if begins {
-            self.recount = Recount::Needed;
+            self.recount = RecountPhase::Done;
+        } else if starts {
+            self.recount = RecountPhase::Needed;
         }
-        begins || ended
+        starts || completed
     }
 
     /// Validates the epoch in the status. An epoch that no leader can have reached stops only this
     /// limit from granting.
-    pub(crate) fn judge_epoch(&mut self, horizon: Epoch) {
+    pub(crate) fn validate_epoch(&mut self, horizon: Epoch) {
         let epoch = self.status().map(|status| status.epoch);
-        self.epoch_absurd = epoch.is_some_and(|epoch| epoch >= horizon);
+        self.epoch_implausible = epoch.is_some_and(|epoch| epoch >= horizon);
     }
 
     /// Returns `true` if the status has an epoch that no leader can have reached.
-    pub(crate) fn is_epoch_absurd(&self) -> bool {
-        self.epoch_absurd
+    pub(crate) fn is_epoch_implausible(&self) -> bool {
+        self.epoch_implausible
     }
 
     /// Rebuilds the holder index from the status of `object`.
-    fn index(&mut self, object: &LimitObject, changes: &mut Changes) {
+    fn reindex(&mut self, object: &LimitObject, delta: &mut LimitDelta) {
         let Some(status) = object.status.read() else {
             return;
         };
         let mut held = BTreeMap::new();
         for lease in status.entries() {
             if !self.held.contains_key(&lease.uid) {
-                changes.came.push(lease.clone());
+                delta.added.push(lease.clone());
             }
             held.entry(lease.uid.clone())
                 .or_insert_with(|| Arc::new(lease.clone()));
         }
         let old = std::mem::replace(&mut self.held, held);
         self.adds
-            .retain(|uid, lease| !lease.is_doubtful || !self.held.contains_key(uid));
+            .retain(|uid, lease| !lease.is_unconfirmed || !self.held.contains_key(uid));
         self.removes
-            .retain(|uid, leaving| self.held.get(uid) == Some(&leaving.lease));
-        for (uid, was) in old {
+            .retain(|uid, release| self.held.get(uid) == Some(&release.lease));
+        for (uid, previous) in old {
             match self.held.get(&uid) {
                 None => {
                     self.settling.remove(&uid);
-                    changes.left.push(uid);
+                    delta.removed.push(uid);
                 }
-                Some(is) if *is != was => {
-                    if is.amount.units() < was.amount.units() {
-                        changes.shrunk.push(uid.clone());
+                Some(current) if *current != previous => {
+                    if current.amount.units() < previous.amount.units() {
+                        delta.shrunk.push(uid.clone());
                     }
-                    changes.changed.push(uid);
+                    delta.changed.push(uid);
                 }
                 Some(_) => {}
             }
@@ -146,50 +146,50 @@ impl Limit {
     }
 
     /// Drops all queued and in-flight changes after the object was replaced or deleted.
-    fn begin_incarnation(&mut self, changes: &mut Changes) {
+    fn reset_incarnation(&mut self, delta: &mut LimitDelta) {
         let queued = std::mem::take(&mut self.adds).into_keys();
-        let sent = self.flight.take().map(|flight| flight.adds);
-        changes.changed.extend(queued);
-        changes
+        let sent = self.in_flight.take().map(|flight| flight.adds);
+        delta.changed.extend(queued);
+        delta
             .changed
             .extend(sent.into_iter().flat_map(BTreeMap::into_keys));
         self.removes.clear();
         self.settling.clear();
-        self.read.forget_requests();
+        self.read.clear_waiters();
         self.conflict_base = None;
-        self.recount = Recount::Needed;
+        self.recount = RecountPhase::Needed;
         self.open_wanted = false;
-        self.refusals = 0;
-        self.refusal = None;
+        self.rejections = 0;
+        self.last_rejection = None;
         self.worker.idle_since = None;
     }
 
     /// Handles the deletion of the object. `tombstone` is its final state, if that was observed.
-    pub(crate) fn vanish(&mut self, former: Option<Former>) -> Changes {
-        let mut changes = Changes {
-            is_other: true,
+    pub(crate) fn on_deleted(&mut self, tombstone: Option<Tombstone>) -> LimitDelta {
+        let mut delta = LimitDelta {
+            is_replaced: true,
             is_reshaped: true,
-            concerns_all: true,
-            ..Changes::default()
+            affects_all: true,
+            ..LimitDelta::default()
         };
-        self.begin_incarnation(&mut changes);
-        let seen = self.seen.take();
-        changes.set_aside = seen.is_some_and(|seen| seen.set_aside.is_some());
+        self.reset_incarnation(&mut delta);
+        let cached = self.cached.take();
+        delta.manual_quarantine = cached.is_some_and(|cached| cached.set_aside.is_some());
         // A tombstone without holders is retained only if a request names the limit.
-        let matters = |it: &Former| !it.holders.is_empty() || !self.named_by.is_empty();
-        self.former = former.filter(matters);
-        changes.left = std::mem::take(&mut self.held).into_keys().collect();
-        self.sum_up();
-        changes
+        let matters = |it: &Tombstone| !it.holders.is_empty() || !self.named_by.is_empty();
+        self.tombstone = tombstone.filter(matters);
+        delta.removed = std::mem::take(&mut self.held).into_keys().collect();
+        self.recompute_usage();
+        delta
     }
 
     /// Returns `true` if this entry can be dropped: the object does not exist, no request names it,
     /// and its final state is irrelevant.
-    pub(super) fn is_idle(&self) -> bool {
-        self.seen.is_none()
+    pub(super) fn is_unused(&self) -> bool {
+        self.cached.is_none()
             && self.named_by.is_empty()
-            && self.former.is_none()
-            && !self.read.is_under_way()
+            && self.tombstone.is_none()
+            && !self.read.is_in_flight()
             && !self.worker.is_being_written
     }
 }
@@ -210,12 +210,12 @@ fn owner_of(object: &LimitObject) -> Option<&Uid> {
     object.owner.as_ref().map(|owner| &owner.uid)
 }
 
-impl Former {
+impl Tombstone {
     /// Creates a tombstone from the final status of a deleted object.
-    pub(crate) fn of(status: &LimitState) -> Self {
+    pub(crate) fn from_status(status: &LimitState) -> Self {
         let holders = status.entries();
         Self {
-            narrow: status.fenced && !status.open,
+            is_exhaustive: status.fenced && !status.open,
             holders: holders
                 .map(|lease| (lease.uid.clone(), lease.attempt))
                 .collect(),

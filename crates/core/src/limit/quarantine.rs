@@ -11,51 +11,54 @@
 use std::sync::Arc;
 
 use super::Limit;
-use crate::data::{LimitState, LimitWords, Micros, Parsed, Token, later_format};
+use crate::data::{LimitConditions, LimitState, Micros, Parsed, Token, later_format};
 use crate::messages::{Quarantine, describe_quarantine};
 
 impl Limit {
     /// Returns the reason why the limit is not granting regardless of free slots, if any.
     pub(crate) fn quarantine(&self) -> Option<Quarantine> {
-        let seen = self.seen.as_ref()?;
-        if let Some(said) = self.set_aside() {
-            let own = &seen.key;
-            let family = own.parent().filter(|_| seen.set_aside.is_none());
+        let cached = self.cached.as_ref()?;
+        if let Some(reason) = self.manual_quarantine() {
+            let own = &cached.key;
+            let family = own.parent().filter(|_| cached.set_aside.is_none());
             let key = family.map_or_else(|| own.clone(), |(family, _)| family);
-            return Some(Quarantine::SetAside(said, key));
+            return Some(Quarantine::Manual(reason, key));
         }
-        if self.endless {
-            let why = "the controller detected a reconcile loop on this object. This is a bug in Sluice; the controller will retry within a minute";
-            return Some(Quarantine::NotUnderstood(why.into()));
+        if self.suspended {
+            let cause = "the controller detected a reconcile loop on this object. This is a bug in Sluice; the controller will retry within a minute";
+            return Some(Quarantine::Invalid(cause.into()));
         }
-        if let Parsed::Broken(why) = &seen.spec {
-            let why = format!("invalid spec: {why}");
-            return Some(Quarantine::NotUnderstood(why.into()));
+        if let Parsed::Broken(cause) = &cached.spec {
+            let cause = format!("invalid spec: {cause}");
+            return Some(Quarantine::Invalid(cause.into()));
         }
-        let why = match &seen.status {
-            Parsed::Broken(why) => format!("cannot parse status: {why}"),
-            Parsed::Read(status) => self.distrust(status)?,
+        let cause = match &cached.status {
+            Parsed::Broken(cause) => format!("cannot parse status: {cause}"),
+            Parsed::Read(status) => self.unusable_reason(status)?,
         };
-        Some(Quarantine::NotUnderstood(why.into()))
+        Some(Quarantine::Invalid(cause.into()))
     }
 
     /// Returns the reason an operator gave for quarantining this limit or its family.
-    pub(crate) fn set_aside(&self) -> Option<Arc<str>> {
-        let own = self.seen.as_ref().and_then(|seen| seen.set_aside.clone());
-        own.or_else(|| self.family_set_aside.clone())
+    pub(crate) fn manual_quarantine(&self) -> Option<Arc<str>> {
+        let own = self
+            .cached
+            .as_ref()
+            .and_then(|cached| cached.set_aside.clone());
+        own.or_else(|| self.family_quarantine.clone())
     }
 
     /// Sets whether the loop guard has suspended this limit.
-    pub(crate) fn set_endless(&mut self, endless: bool) {
-        self.endless = endless;
+    pub(crate) fn set_suspended(&mut self, suspended: bool) {
+        self.suspended = suspended;
     }
 
     /// Sets the reason an operator gave for quarantining this limit's family. Returns `true` if it
     /// changed.
-    pub(crate) fn set_family_aside(&mut self, said: Option<Arc<str>>) -> bool {
-        let is_news = self.family_set_aside != said;
-        self.family_set_aside = said;
-        is_news
+    pub(crate) fn set_family_quarantine(&mut self, reason: Option<Arc<str>>) -> bool {
+        let changed = self.family_quarantine != reason;
+        self.family_quarantine = reason;
+        changed
     }
 
     /// Returns a conditions-only write that reports the quarantine, for a status that must not be
@@ -63,37 +66,37 @@ impl Limit {
     ///
     /// Returns `None` if the status already has these conditions. At most one such write is sent
     /// per version of the object.
-    pub(crate) fn words(&mut self, now: Micros) -> Option<Box<LimitWords>> {
-        let why = self.quarantine()?;
-        let seen = self.seen.as_ref()?;
-        let (told_at, told) = self.words.clone().unzip();
+    pub(crate) fn conditions_write(&mut self, now: Micros) -> Option<Box<LimitConditions>> {
+        let cause = self.quarantine()?;
+        let cached = self.cached.as_ref()?;
+        let (sent_version, sent) = self.last_conditions.clone().unzip();
         // The conditions of an unparsable status are unknown, so assume the ones that were last
         // sent.
-        let shown = match &seen.status {
+        let current = match &cached.status {
             Parsed::Read(status) => Arc::clone(&status.conditions),
-            Parsed::Broken(_) => told.unwrap_or_default(),
+            Parsed::Broken(_) => sent.unwrap_or_default(),
         };
-        let conditions = describe_quarantine(&why, seen.generation, now, &shown);
-        if conditions == shown || told_at == Some(seen.version) {
+        let conditions = describe_quarantine(&cause, cached.generation, now, &current);
+        if conditions == current || sent_version == Some(cached.version) {
             return None;
         }
-        let write = LimitWords {
+        let write = LimitConditions {
             limit: self.key.clone(),
-            uid: seen.uid.clone(),
-            version: seen.version,
+            uid: cached.uid.clone(),
+            version: cached.version,
             conditions,
         };
-        self.words = Some((write.version, Arc::clone(&write.conditions)));
+        self.last_conditions = Some((write.version, Arc::clone(&write.conditions)));
         Some(Box::new(write))
     }
 
     /// Returns the reason why a well-formed status must not be used, if any.
-    fn distrust(&self, status: &LimitState) -> Option<String> {
-        if status.is_later() {
-            let why = later_format(status.schema);
-            return Some(format!("unsupported status: {why}"));
+    fn unusable_reason(&self, status: &LimitState) -> Option<String> {
+        if status.has_newer_schema() {
+            let cause = later_format(status.schema);
+            return Some(format!("unsupported status: {cause}"));
         }
-        if self.epoch_absurd {
+        if self.epoch_implausible {
             return Some(format!(
                 "invalid status.epoch {}: no leader can have reached it; delete and recreate the object, and its running pods will be recounted",
                 status.epoch.0

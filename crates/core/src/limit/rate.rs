@@ -24,11 +24,11 @@ use crate::data::{Decay, Lease, Level, LimitObject, LimitState, Span, Tick, Unit
 
 /// A level, the local time at which it was measured, and its drain rate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Gauge {
+pub(super) struct LeakyBucket {
     pub(super) level: Level,
     pub(super) at: Tick,
     /// The refill rate of the limit itself, or `None` if it does not refill.
-    pub(super) pace: Option<Decay>,
+    pub(super) rate: Option<Decay>,
 }
 
 impl Level {
@@ -68,9 +68,9 @@ impl Level {
     /// Returns the level that remains after `elapsed`.
     fn drained(self, decay: Decay, elapsed: Span) -> Self {
         let level = self.rescaled(decay);
-        let back = u64::from(decay.slots).saturating_mul(elapsed.0);
+        let refilled = u64::from(decay.slots).saturating_mul(elapsed.0);
         Self {
-            parts: level.parts.saturating_sub(back),
+            parts: level.parts.saturating_sub(refilled),
             ..level
         }
     }
@@ -80,54 +80,56 @@ impl LimitState {
     /// Returns the [`level`](Self::level) that remains `elapsed` after the status was written.
     /// `decay` is the decay in the spec.
     pub fn level_after(&self, decay: Decay, elapsed: Span) -> Option<Level> {
-        let level = self.level?.drained(rest(decay, self.entries()), elapsed);
+        let level = self
+            .level?
+            .drained(remaining_rate(decay, self.entries()), elapsed);
         (level.parts > 0).then_some(level)
     }
 }
 
-impl Gauge {
+impl LeakyBucket {
     pub(super) const EMPTY: Self = Self {
         level: Level::EMPTY,
         at: Tick(0),
-        pace: None,
+        rate: None,
     };
 
     /// Returns the level at `now`. Without a decay, the level is constant.
     fn level_at(self, now: Tick) -> Level {
-        match self.pace {
-            Some(pace) => self.level.drained(pace, now.since(self.at)),
+        match self.rate {
+            Some(rate) => self.level.drained(rate, now.since(self.at)),
             None => self.level,
         }
     }
 
     /// Returns when the level will have drained to `slots`, or `None` if it never will.
-    fn falls_to(self, slots: Units) -> Option<Tick> {
-        let pace = self.pace?;
-        let level = self.level.rescaled(pace);
+    fn drains_to(self, slots: Units) -> Option<Tick> {
+        let rate = self.rate?;
+        let level = self.level.rescaled(rate);
         let surplus = level
             .parts
             .saturating_sub(slots.saturating_mul(level.parts_per_slot));
         let time = match surplus {
             0 => 0,
             _ => surplus
-                .checked_add(u64::from(pace.slots).saturating_sub(1))?
-                .checked_div(u64::from(pace.slots))?,
+                .checked_add(u64::from(rate.slots).saturating_sub(1))?
+                .checked_div(u64::from(rate.slots))?,
         };
         Some(self.at.after(Span(time)))
     }
 }
 
 /// Returns the refill rate of the limit itself: its decay minus the allotments of these holders.
-fn rest<'a>(decay: Decay, holders: impl Iterator<Item = &'a Lease>) -> Decay {
+fn remaining_rate<'a>(decay: Decay, holders: impl Iterator<Item = &'a Lease>) -> Decay {
     let parts = holders.filter_map(|lease| lease.comes_back);
-    parts.fold(decay, |rest, part| Decay {
+    parts.fold(decay, |remaining_rate, part| Decay {
         // An allotment with a different period predates a change of the decay. It is being
         // recalled, and the limit itself does not refill until it is released.
-        slots: match part.period == rest.period {
-            true => rest.slots.saturating_sub(part.slots),
+        slots: match part.period == remaining_rate.period {
+            true => remaining_rate.slots.saturating_sub(part.slots),
             false => 0,
         },
-        ..rest
+        ..remaining_rate
     })
 }
 
@@ -138,11 +140,11 @@ impl Limit {
 
     /// Returns the units that are not held but await refill: the level, plus the queued and
     /// in-flight removals that will be added to it.
-    pub(crate) fn used_up(&self, now: Tick) -> Units {
+    pub(crate) fn unrefilled(&self, now: Tick) -> Units {
         match self.decay() {
             Some(decay) => {
-                let level = self.gauge.level_at(now).rescaled(decay);
-                level.slots().saturating_add(self.taken.draining)
+                let level = self.bucket.level_at(now).rescaled(decay);
+                level.slots().saturating_add(self.usage.draining)
             }
             None => 0,
         }
@@ -163,15 +165,15 @@ impl Limit {
 
     /// Returns when to refresh the displayed usage if nothing else changes after `written`: after
     /// each step of the refill, and when it completes. Returns `None` if the level does not drain.
-    pub(super) fn shown_again_at(&self, written: Option<Level>) -> Option<Tick> {
+    pub(super) fn next_refresh_at(&self, written: Option<Level>) -> Option<Tick> {
         let step = self.capacity().div_ceil(LEVEL_SHOWN_STEPS);
-        self.gauge
-            .falls_to(self.units_of(written).saturating_sub(step))
+        self.bucket
+            .drains_to(self.units_of(written).saturating_sub(step))
     }
 
     /// Returns the level for a status written at `now`, with `more` units added.
     pub(super) fn next_level(&self, more: Units, now: Tick) -> Option<Level> {
-        let level = self.gauge.level_at(now).with(more);
+        let level = self.bucket.level_at(now).with(more);
         (level.parts > 0).then_some(level)
     }
 
@@ -187,18 +189,18 @@ impl Limit {
     /// cannot free them.
     pub(crate) fn free_at(&self, units: Units) -> Option<Tick> {
         let capacity = self.spec()?.capacity;
-        let held = self.taken.units.saturating_add(self.taken.draining);
+        let held = self.usage.units.saturating_add(self.usage.draining);
         let left = capacity.checked_sub(held)?.checked_sub(units)?;
-        self.gauge.falls_to(left)
+        self.bucket.drains_to(left)
     }
 
     /// Returns when the level will have drained completely.
     pub(super) fn empty_at(&self) -> Option<Tick> {
-        self.gauge.falls_to(0)
+        self.bucket.drains_to(0)
     }
 
     /// Returns the refill rate for an allotment of `slots`: its proportional share of the decay.
-    pub(super) fn part_of_rate(&self, slots: Units) -> Option<Decay> {
+    pub(super) fn allotment_rate(&self, slots: Units) -> Option<Decay> {
         let decay = self.decay()?;
         let all = u64::from(decay.slots).saturating_mul(slots);
         let part = all.checked_div(self.capacity())?;
@@ -208,10 +210,14 @@ impl Limit {
 
     /// Like [`allotment_rate`](Self::allotment_rate), but returns `None` if the holders in `status`
     /// leave too little of the decay.
-    pub(super) fn part_left(&self, slots: Units, status: &LimitState) -> Option<Decay> {
-        let rest = rest(self.decay()?, status.entries());
-        self.part_of_rate(slots)
-            .filter(|part| part.slots <= rest.slots)
+    pub(super) fn available_allotment_rate(
+        &self,
+        slots: Units,
+        status: &LimitState,
+    ) -> Option<Decay> {
+        let remaining_rate = remaining_rate(self.decay()?, status.entries());
+        self.allotment_rate(slots)
+            .filter(|part| part.slots <= remaining_rate.slots)
     }
 
     /// Returns the bucket for a new version of the object.
@@ -219,49 +225,49 @@ impl Limit {
     /// A level that this process wrote drains from when it was computed, however late the response
     /// arrives. A level that is already known keeps draining. Any other level drains from `now`.
     /// Time before a change of the decay is counted at the old rate.
-    pub(super) fn gauge_of(&self, object: &LimitObject, now: Tick) -> Gauge {
+    pub(super) fn bucket_for(&self, object: &LimitObject, now: Tick) -> LeakyBucket {
         let same = self
-            .seen
+            .cached
             .as_ref()
             .is_some_and(|seen| seen.uid == object.uid);
         let status = object.status.read();
-        let shown = status.and_then(|status| status.level);
+        let observed = status.and_then(|status| status.level);
         let batch = status.and_then(|status| status.batch.as_ref());
-        let level = shown.unwrap_or(Level::EMPTY);
+        let level = observed.unwrap_or(Level::EMPTY);
         let known = self
             .status()
-            .is_some_and(|known| known.batch.as_ref() == batch && known.level == shown);
+            .is_some_and(|known| known.batch.as_ref() == batch && known.level == observed);
         let decay = object.spec.read().and_then(|spec| spec.decay);
         let holders = status.into_iter().flat_map(|status| status.entries());
-        let pace = decay.map(|decay| rest(decay, holders));
+        let rate = decay.map(|decay| remaining_rate(decay, holders));
         let is_edited = same && decay != self.decay();
-        let before = if is_edited { self.gauge.pace } else { pace };
-        let mut gauge = match &self.composed {
+        let before = if is_edited { self.bucket.rate } else { rate };
+        let mut bucket = match &self.last_computed {
             // This arm comes first because the current bucket may already reflect a change of the
             // decay.
-            _ if same && known => self.gauge,
-            Some((own, at)) if same && batch == Some(own) => Gauge {
+            _ if same && known => self.bucket,
+            Some((own, at)) if same && batch == Some(own) => LeakyBucket {
                 level,
                 at: *at,
-                pace: before,
+                rate: before,
             },
-            _ => Gauge {
+            _ => LeakyBucket {
                 level,
                 at: now,
-                pace: before,
+                rate: before,
             },
         };
-        if gauge.pace != pace {
-            gauge = Gauge {
-                level: gauge.level_at(now),
+        if bucket.rate != rate {
+            bucket = LeakyBucket {
+                level: bucket.level_at(now),
                 at: now,
-                pace,
+                rate,
             };
         }
         if let Some(decay) = decay {
-            gauge.level = gauge.level.rescaled(decay);
+            bucket.level = bucket.level.rescaled(decay);
         }
-        gauge
+        bucket
     }
 }
 

@@ -9,7 +9,7 @@ use crate::data::bounds::SETTLING_NOTED_EVERY_MIN;
 use crate::data::{LimitState, Span, Tick, Uid};
 
 /// The checkpoint interval is the shortest remaining time divided by this number.
-const NOTED_PARTS: u64 = 8;
+const CHECKPOINT_DIVISOR: u64 = 8;
 
 impl Limit {
     /// Sets the removal deadline for the lease of a vanished holder, unless it already has one.
@@ -25,7 +25,7 @@ impl Limit {
     }
 
     /// Clears the deadline once the holder's object has been observed after all.
-    pub(crate) fn forget_settling(&mut self, uid: &Uid) {
+    pub(crate) fn clear_settling(&mut self, uid: &Uid) {
         self.settling.remove(uid);
     }
 
@@ -39,20 +39,20 @@ impl Limit {
         let now = context.now.tick;
         self.settling.retain(|uid, _| self.held.contains_key(uid));
         let Some(first) = self.settling.values().min() else {
-            self.settling_noted = None;
+            self.settling_written_at = None;
             return;
         };
-        let pause = Span(first.since(now).0 / NOTED_PARTS).max(SETTLING_NOTED_EVERY_MIN);
-        let due = self.settling_noted.get_or_insert(now).after(pause);
+        let interval = Span(first.since(now).0 / CHECKPOINT_DIVISOR).max(SETTLING_NOTED_EVERY_MIN);
+        let due = self.settling_written_at.get_or_insert(now).after(interval);
         if due > now {
             result.wakes.push(due);
             return;
         }
-        self.settling_noted = Some(now);
+        self.settling_written_at = Some(now);
         for lease in next.leases.iter_mut().chain(&mut next.adopted) {
             if let Some(at) = self.settling.get(&lease.uid) {
-                let left = Span::seconds(at.since(now).0.div_ceil(1000));
-                lease.linger = Some(lease.linger.map_or(left, |it| it.min(left)));
+                let remaining = Span::seconds(at.since(now).0.div_ceil(1000));
+                lease.linger = Some(lease.linger.map_or(remaining, |it| it.min(remaining)));
             }
         }
     }

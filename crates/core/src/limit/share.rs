@@ -10,19 +10,19 @@ use crate::data::{Amount, LimitState, Name, Sharing, Tick, Units, sum};
 
 /// The fixed-point scale for fractions of a limit, large enough that different slot counts map to
 /// different values.
-const WHOLE: u64 = 1_000_000_000;
+const FRACTION_SCALE: u64 = 1_000_000_000;
 
 impl Limit {
     /// Returns the unused part of a namespace's share, or `Units::MAX` if there is no bound.
     pub(crate) fn share_left(&self, namespace: &Name) -> Units {
-        self.share().map_or(Units::MAX, |most| {
-            most.saturating_sub(self.taken_by(namespace))
+        self.share().map_or(Units::MAX, |max| {
+            max.saturating_sub(self.taken_by(namespace))
         })
     }
 
     /// Returns `true` if `amount` is more than any one namespace may hold.
     pub(crate) fn exceeds_share(&self, amount: Amount) -> bool {
-        self.share().is_some_and(|most| amount.held() > most)
+        self.share().is_some_and(|max| amount.held() > max)
     }
 
     /// Returns the units currently available to a request in this namespace.
@@ -36,7 +36,7 @@ impl Limit {
 
     /// Returns the units that a namespace holds or is about to hold.
     pub(crate) fn taken_by(&self, namespace: &Name) -> Units {
-        let taken = self.taken.by_namespace.get(namespace);
+        let taken = self.usage.by_namespace.get(namespace);
         taken.copied().unwrap_or(0)
     }
 
@@ -48,9 +48,9 @@ impl Limit {
 
     /// Returns the fraction of the limit that a namespace would hold with `more` additional units,
     /// or `None` without fair sharing.
-    pub(crate) fn part_of(&self, namespace: &Name, more: Units) -> Option<u64> {
+    pub(crate) fn fraction_held(&self, namespace: &Name, more: Units) -> Option<u64> {
         let held = self.taken_by(namespace).saturating_add(more);
-        let parts = held.saturating_mul(WHOLE);
+        let parts = held.saturating_mul(FRACTION_SCALE);
         self.shares_fairly()
             .then(|| parts.checked_div(self.capacity()).unwrap_or(parts))
     }
@@ -63,12 +63,12 @@ impl Limit {
         namespace: &Name,
         amount: Amount,
     ) -> bool {
-        let Some(most) = self.share() else {
+        let Some(max) = self.share() else {
             return false;
         };
         let leases = status.entries();
         let theirs = leases.filter(|lease| lease.namespace == *namespace);
         let taken = sum(theirs.map(|lease| lease.amount.held()));
-        taken.saturating_add(amount.held()) > most
+        taken.saturating_add(amount.held()) > max
     }
 }

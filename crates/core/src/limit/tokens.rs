@@ -11,9 +11,9 @@ use crate::data::bounds::{USES_MAX, USES_MIN};
 
 /// An allocator over the unissued tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Tokens {
+pub(super) struct TokenAllocator {
     /// Tokens up to this one have been issued, or may have been.
-    given: Token,
+    issued: Token,
     /// The start of the second free range, above the server's clock.
     clock: Token,
     /// The number of acquisitions that each reusable lease may serve.
@@ -21,15 +21,15 @@ pub(super) struct Tokens {
     last: Option<Token>,
 }
 
-impl Tokens {
+impl TokenAllocator {
     /// Creates an allocator for a write with `reused` reusable leases.
-    pub(super) fn new(given: Token, clock: Token, reused: usize) -> Self {
-        let free = clock.0.saturating_sub(given.0);
+    pub(super) fn new(issued: Token, clock: Token, reused: usize) -> Self {
+        let free = clock.0.saturating_sub(issued.0);
         let reused = u64::try_from(reused).unwrap_or(u64::MAX);
         let each = free.checked_div(reused).unwrap_or(0);
         let uses = u32::try_from(each).unwrap_or(u32::MAX);
         Self {
-            given,
+            issued,
             clock,
             uses: uses.min(USES_MAX),
             last: None,
@@ -37,9 +37,9 @@ impl Tokens {
     }
 
     /// Allocates the tokens for one lease. Returns the last token and the number of tokens.
-    pub(super) fn give(&mut self, is_reused: bool) -> (Token, u32) {
+    pub(super) fn allocate(&mut self, is_reused: bool) -> (Token, u32) {
         let (from, uses) = match is_reused {
-            true if self.uses >= USES_MIN => (&mut self.given, self.uses),
+            true if self.uses >= USES_MIN => (&mut self.issued, self.uses),
             true => (&mut self.clock, USES_MIN),
             false => (&mut self.clock, 1),
         };
@@ -61,19 +61,19 @@ mod tests {
 
     #[test]
     fn reused_leases_share_the_tokens_below_the_clock() {
-        let mut tokens = Tokens::new(Token(1_000), Token(9_000), 2);
-        assert_eq!(tokens.give(true), (Token(5_000), 4_000));
-        assert_eq!(tokens.give(true), (Token(9_000), 4_000));
-        assert_eq!(tokens.give(false), (Token(9_001), 1));
+        let mut tokens = TokenAllocator::new(Token(1_000), Token(9_000), 2);
+        assert_eq!(tokens.allocate(true), (Token(5_000), 4_000));
+        assert_eq!(tokens.allocate(true), (Token(9_000), 4_000));
+        assert_eq!(tokens.allocate(false), (Token(9_001), 1));
         assert_eq!(tokens.last(), Some(Token(9_001)));
     }
 
     #[test]
     fn reused_leases_get_a_few_tokens_above_the_clock_if_few_are_below() {
-        let mut tokens = Tokens::new(Token(9_000), Token(9_000), 2);
+        let mut tokens = TokenAllocator::new(Token(9_000), Token(9_000), 2);
         assert_eq!(tokens.last(), None);
         let few = u64::from(USES_MIN);
-        assert_eq!(tokens.give(true), (Token(9_000 + few), USES_MIN));
-        assert_eq!(tokens.give(true), (Token(9_000 + 2 * few), USES_MIN));
+        assert_eq!(tokens.allocate(true), (Token(9_000 + few), USES_MIN));
+        assert_eq!(tokens.allocate(true), (Token(9_000 + 2 * few), USES_MIN));
     }
 }

@@ -10,7 +10,7 @@ use crate::data::{
 
 /// The desired state of a worker limit, derived from its family.
 #[derive(Debug)]
-pub(crate) struct WorkerWants {
+pub(crate) struct DesiredWorker {
     pub(crate) spec: LimitSpec,
     /// Whether the family lists this worker in its `overrides`.
     pub(crate) is_overridden: bool,
@@ -25,10 +25,10 @@ pub(crate) struct NewLease {
     pub(crate) lease: Lease,
     /// The token of a holder that is already running. Such a holder keeps its token and is counted
     /// even if it exceeds the capacity.
-    pub(crate) runs_with: Option<Token>,
+    pub(crate) running_token: Option<Token>,
     /// Whether the holder was found uncounted and may have terminated. Its slots are reserved, but
     /// the lease is not written until a live read confirms that it is running.
-    pub(crate) is_doubtful: bool,
+    pub(crate) is_unconfirmed: bool,
     /// Whether the grant was aborted while this lease was in flight. If that write fails, the lease
     /// is not retried.
     pub(crate) is_void: bool,
@@ -41,8 +41,8 @@ impl NewLease {
     pub(crate) fn of(lease: Lease) -> Self {
         Self {
             lease,
-            runs_with: None,
-            is_doubtful: false,
+            running_token: None,
+            is_unconfirmed: false,
             is_void: false,
             reuse: None,
         }
@@ -51,7 +51,7 @@ impl NewLease {
 
 /// The role of a status write in a recount.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum WritePurpose {
     /// An ordinary write.
     Plain,
     /// Records the token floor of a new incarnation.
@@ -62,7 +62,7 @@ pub(crate) enum Purpose {
 
 /// The progress of an incarnation's recount (`ledger/recount.rs`).
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Recount {
+pub(crate) enum RecountPhase {
     /// The recount has not started.
     Needed,
     /// The token floor is durable, and a list of requests is needed.
@@ -82,9 +82,9 @@ pub(crate) enum Recount {
 
 /// The final state of a deleted incarnation whose deletion was observed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Former {
+pub(crate) struct Tombstone {
     /// Whether the limit was fenced and not open, so that only `holders` can have grants in flight.
-    pub(crate) narrow: bool,
+    pub(crate) is_exhaustive: bool,
     pub(crate) holders: BTreeMap<Uid, Attempt>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct WriteContext<'a> {
     pub(crate) epoch: Epoch,
     /// The sequence number of this process's next write.
     pub(crate) number: u64,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: WritePurpose,
     /// The number of requests waiting for the limit.
     pub(crate) waiting: usize,
     /// Admission policies that are not in force, if known.
@@ -119,18 +119,18 @@ pub(crate) struct NextWrite {
     pub(crate) wakes: Vec<Tick>,
     /// Whether a cosmetic write is pending and must be scheduled with
     /// [`super::Limit::set_paced_write`].
-    pub(crate) wants_turn: bool,
+    pub(crate) needs_pacing: bool,
 }
 
 /// The next step after the response to a status write.
 #[derive(Clone, Debug)]
-pub(crate) enum Answered {
+pub(crate) enum WriteFollowUp {
     /// Ignore the response, which is not for the in-flight write.
-    Nothing,
+    Ignore,
     /// Observe this object: the write was applied.
     Applied(Box<LimitObject>),
     /// Resend the same bytes.
-    Again(Box<StatusWrite>),
+    Resend(Box<StatusWrite>),
     /// Do a live read: the write may have been applied.
     Read,
     /// Write again: the write was not applied, and its changes were requeued.
@@ -144,7 +144,7 @@ pub(crate) enum Answered {
 pub(crate) struct Applied {
     /// Holders whose leases were added, changed or removed.
     pub(crate) holders: Vec<Uid>,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: WritePurpose,
     /// Whether pods may now be let through uncounted.
     pub(crate) opened: bool,
     /// Whether the status is up to date, so the limit needs no reconcile before the next event.
@@ -153,30 +153,30 @@ pub(crate) struct Applied {
 
 /// The effects of a new version of a limit on requests and other limits.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Changes {
+pub(crate) struct LimitDelta {
     /// Leases that were added.
-    pub(crate) came: Vec<Lease>,
+    pub(crate) added: Vec<Lease>,
     /// Holders whose leases were removed.
-    pub(crate) left: Vec<Uid>,
+    pub(crate) removed: Vec<Uid>,
     /// Holders whose leases shrank.
     pub(crate) shrunk: Vec<Uid>,
     /// Requests whose leases changed or will no longer be written.
     pub(crate) changed: Vec<Uid>,
     /// Whether the object was created, replaced or deleted.
-    pub(crate) is_other: bool,
+    pub(crate) is_replaced: bool,
     /// Whether requests that name this limit may now resolve to a different limit.
     pub(crate) is_reshaped: bool,
     /// Whether the limit entered or left quarantine.
     pub(crate) quarantine: bool,
     /// Whether an operator's quarantine changed. The change also applies to the worker limits.
-    pub(crate) set_aside: bool,
+    pub(crate) manual_quarantine: bool,
     /// Whether every request that names or holds the limit is affected.
-    pub(crate) concerns_all: bool,
+    pub(crate) affects_all: bool,
 }
 
 /// The result of a live read of a limit.
 #[derive(Clone, Debug)]
-pub(crate) enum Reading {
+pub(crate) enum ReadResult {
     /// The object exists. Includes the requests that were waiting for this read.
     Present(Box<LimitObject>, BTreeSet<Uid>),
     /// The object is older than the cached version, so a backup was restored.
@@ -184,12 +184,12 @@ pub(crate) enum Reading {
     /// The object does not exist. Includes the requests that were waiting for this read.
     Absent(BTreeSet<Uid>),
     /// The read was inconclusive and will be retried.
-    Nothing,
+    Inconclusive,
 }
 
 /// The state of a limit as confirmed by a live read, for a request that takes no lease from it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Shown {
+pub(crate) enum ConfirmedState {
     /// The limit does not exist.
     Absent,
     /// The limit exists. `open` is whether its status records that pods are let through uncounted.
@@ -198,7 +198,7 @@ pub(crate) enum Shown {
 
 /// The next action for a worker limit.
 #[derive(Clone, Debug)]
-pub(crate) enum Chore {
+pub(crate) enum ChildAction {
     Nothing,
     Write(Box<ChildWrite>),
     /// Do a live read of the worker limit.

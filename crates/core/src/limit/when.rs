@@ -10,79 +10,79 @@
 //! All cosmetic writes are paced, so that a thousand limits send the API server at most twenty per
 //! second. Tested by the golden scenarios, which count writes, and in `write_outcome.rs`.
 
-use super::change::Change;
+use super::change::StatusDiff;
 use super::{Limit, NextWrite, WriteContext};
 use crate::data::bounds::WAITING_WRITE_AFTER;
 use crate::data::{Batch, LimitState, Name, Tick};
 
 /// How urgently a status must be written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Worth {
+pub(super) enum WriteUrgency {
     Nothing,
     /// The change is cosmetic, and is written when the pacer allows.
-    InTurn,
+    Paced,
     Now,
 }
 
 impl Limit {
     /// Returns how urgently `next` must be written, based on how it differs from the last status.
-    pub(super) fn worth_of(
+    pub(super) fn urgency(
         &self,
         next: &LimitState,
         context: &WriteContext<'_>,
         result: &mut NextWrite,
-    ) -> Worth {
+    ) -> WriteUrgency {
         let Some(base) = self.status() else {
-            return Worth::Nothing;
+            return WriteUrgency::Nothing;
         };
         let now = context.now.tick;
-        let change = Change::between(base, next);
+        let diff = StatusDiff::between(base, next);
         let is_used = next.level.is_some() || base.level.is_some();
         let crosses_zero = next.waiting == 0 || base.waiting == 0;
         let ours = base
             .batch
             .as_ref()
-            .is_some_and(|batch| is_of(batch, context.process));
+            .is_some_and(|batch| is_written_by(batch, context.process));
         let due = self.written_at.after(WAITING_WRITE_AFTER);
         let is_due = due <= now || self.written_at == Tick(0);
-        let is_shown = match change {
-            Change::Holders => return Worth::Now,
-            Change::Nothing => false,
-            Change::Shown => ours || is_due,
-            Change::Count => ours && crosses_zero || is_due,
+        let write_cosmetic = match diff {
+            StatusDiff::Holders => return WriteUrgency::Now,
+            StatusDiff::Nothing => false,
+            StatusDiff::Cosmetic => ours || is_due,
+            StatusDiff::WaitingCount => ours && crosses_zero || is_due,
         };
-        if is_shown {
-            return self.in_turn(now);
+        if write_cosmetic {
+            return self.paced_urgency(now);
         }
-        if change != Change::Nothing {
+        if diff != StatusDiff::Nothing {
             result.wakes.push(due);
         }
         // The level drains continuously, which alone does not justify a write. But users read the
         // usage, and a new leader would count refilled slots as used again.
-        let (true, Some(shown_at)) = (is_used, self.shown_again_at(base.level)) else {
-            return Worth::Nothing;
+        let (true, Some(refresh_at)) = (is_used, self.next_refresh_at(base.level)) else {
+            return WriteUrgency::Nothing;
         };
-        let due = due.max(shown_at);
+        let due = due.max(refresh_at);
         if due > now {
             result.wakes.push(due);
-            return Worth::Nothing;
+            return WriteUrgency::Nothing;
         }
         match next.level {
-            None => Worth::Now,
-            Some(_) => self.in_turn(now),
+            None => WriteUrgency::Now,
+            Some(_) => self.paced_urgency(now),
         }
     }
 
-    fn in_turn(&self, now: Tick) -> Worth {
-        match self.turn.is_some_and(|turn| turn <= now) {
-            true => Worth::Now,
-            false => Worth::InTurn,
+    fn paced_urgency(&self, now: Tick) -> WriteUrgency {
+        match self.paced_write_at.is_some_and(|at| at <= now) {
+            true => WriteUrgency::Now,
+            false => WriteUrgency::Paced,
         }
     }
 }
 
 /// Returns `true` if `process` wrote the batch.
-fn is_of(batch: &Batch, process: &Name) -> bool {
+fn is_written_by(batch: &Batch, process: &Name) -> bool {
     let name = batch.as_str().rsplit_once('-').map(|(name, _)| name);
     name == Some(process.as_str())
 }

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{Chore, Doubt, Limit, WorkerWants};
+use super::{ChildAction, DesiredWorker, Limit, StaleReason};
 use crate::data::{
     ChildOutcome, ChildWrite, FamilyRef, LimitSpec, Name, Owner, Span, Tick, Uid, Units, Version,
 };
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct WorkerState {
     /// Whether a create, update or delete is in flight.
     pub(super) is_being_written: bool,
     /// The incarnation that is being deleted.
@@ -22,23 +22,29 @@ pub(super) struct Worker {
     pub(super) is_absent: bool,
     /// The version that referred to a newer family generation than the cached one, and has already
     /// triggered a read of the family.
-    doubted: Option<Version>,
+    family_read_for: Option<Version>,
     /// When the limit last became free of holders and waiting requests.
     pub(super) idle_since: Option<Tick>,
 }
 
 impl Limit {
     /// Returns `true` if the limit was created for a worker of a family.
-    pub(crate) fn is_of_worker(&self) -> bool {
-        let owner = self.seen.as_ref().and_then(|seen| seen.owner.as_ref());
+    pub(crate) fn is_worker_limit(&self) -> bool {
+        let owner = self
+            .cached
+            .as_ref()
+            .and_then(|cached| cached.owner.as_ref());
         owner.is_some()
     }
 
     /// Returns `true` if a user has overridden the slots of this worker limit.
     fn has_own_slots(&self) -> bool {
-        let owner = self.seen.as_ref().and_then(|seen| seen.owner.as_ref());
-        let given = owner.and_then(|owner| owner.units);
-        given.is_some() && given != self.spec().map(|spec| spec.capacity)
+        let owner = self
+            .cached
+            .as_ref()
+            .and_then(|cached| cached.owner.as_ref());
+        let assigned = owner.and_then(|owner| owner.units);
+        assigned.is_some() && assigned != self.spec().map(|spec| spec.capacity)
     }
 
     /// Returns `true` if this worker limit is being created, updated or deleted.
@@ -48,7 +54,7 @@ impl Limit {
 
     /// Returns `true` if the object exists or its absence is uncertain.
     pub(crate) fn may_exist(&self) -> bool {
-        self.seen.is_some() || self.worker.is_being_written || self.read.is_under_way()
+        self.cached.is_some() || self.worker.is_being_written || self.read.is_in_flight()
     }
 
     /// Returns `true` if a live read found no object, and none has been observed since.
@@ -57,77 +63,77 @@ impl Limit {
     }
 
     /// Records that a live read found no object. This proves nothing while a creation is in flight.
-    pub(crate) fn note_absence(&mut self) {
+    pub(crate) fn record_absent(&mut self) {
         self.worker.is_absent = !self.worker.is_being_written;
     }
 
     /// Creates the limit of a registered worker, or updates its spec to match the family's. A slot
     /// count that a user has set on the worker limit is preserved.
-    pub(crate) fn keep_for_worker(
+    pub(crate) fn reconcile_worker(
         &mut self,
         family: &FamilyRef,
-        wanted: WorkerWants,
+        desired: DesiredWorker,
         now: Tick,
-    ) -> Chore {
-        let WorkerWants {
+    ) -> ChildAction {
+        let DesiredWorker {
             mut spec,
             is_overridden,
             waited_for,
-        } = wanted;
-        let undecided = self.read.is_under_way() || self.read.is_needed();
+        } = desired;
+        let undecided = self.read.is_in_flight() || self.read.is_needed();
         if self.worker.is_being_written || undecided {
-            return Chore::Nothing;
+            return ChildAction::Nothing;
         }
         if let Some(at) = self.no_write_before(now) {
-            return Chore::Wait(at);
+            return ChildAction::Wait(at);
         }
         let limit = self.key.clone();
         let family = FamilyRef {
             units: spec.capacity,
             ..family.clone()
         };
-        let write = match &self.seen {
-            None if !waited_for && self.worker.is_absent => return Chore::Nothing,
+        let write = match &self.cached {
+            None if !waited_for && self.worker.is_absent => return ChildAction::Nothing,
             None if !waited_for => {
-                self.doubt(Doubt::Reserved);
-                return Chore::Read;
+                self.mark_stale(StaleReason::WorkerRegistered);
+                return ChildAction::Read;
             }
             None => ChildWrite::Create {
                 limit,
                 family,
                 spec,
             },
-            Some(seen) => {
-                let owner = seen.owner.as_ref();
-                let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_lost();
+            Some(cached) => {
+                let owner = cached.owner.as_ref();
+                let is_own = |owner: &&Owner| owner.uid == family.uid || owner.is_orphaned();
                 let Some(owner) = owner.filter(is_own) else {
-                    return Chore::Nothing;
+                    return ChildAction::Nothing;
                 };
-                let is_ahead = !owner.is_lost() && owner.generation > family.generation;
-                if is_ahead && self.worker.doubted != Some(seen.version) {
+                let is_ahead = !owner.is_orphaned() && owner.generation > family.generation;
+                if is_ahead && self.worker.family_read_for != Some(cached.version) {
                     // Either an update of the family has not been observed yet, or the family was
                     // restored from a backup. A live read distinguishes the two.
-                    self.worker.doubted = Some(seen.version);
-                    return Chore::ReadFamily;
+                    self.worker.family_read_for = Some(cached.version);
+                    return ChildAction::ReadFamily;
                 }
-                let is_current = !owner.is_lost() && owner.generation == family.generation;
-                let given = owner.units.or(is_current.then_some(family.units));
-                let own = seen.spec.read().map(|it| it.capacity);
-                let own = own.filter(|own| given.is_some_and(|given| given != *own));
-                let is_newer = is_overridden && given != Some(family.units);
+                let is_current = !owner.is_orphaned() && owner.generation == family.generation;
+                let assigned = owner.units.or(is_current.then_some(family.units));
+                let own = cached.spec.read().map(|it| it.capacity);
+                let own = own.filter(|own| assigned.is_some_and(|assigned| assigned != *own));
+                let is_newer = is_overridden && assigned != Some(family.units);
                 if let Some(own) = own.filter(|_| !is_newer) {
                     spec.capacity = own;
                 }
-                let is_noted = spec.capacity == family.units || owner.units.is_some();
-                let is_same = is_current && is_noted && seen.spec.read() == Some(&spec);
-                if seen.deleting || is_same {
-                    return Chore::Nothing;
+                let is_recorded = spec.capacity == family.units || owner.units.is_some();
+                let is_same = is_current && is_recorded && cached.spec.read() == Some(&spec);
+                if cached.deleting || is_same {
+                    return ChildAction::Nothing;
                 }
                 ChildWrite::Update {
                     limit,
-                    uid: seen.uid.clone(),
-                    version: seen.version,
-                    is_lost: owner.is_lost(),
+                    uid: cached.uid.clone(),
+                    version: cached.version,
+                    is_lost: owner.is_orphaned(),
                     family,
                     spec,
                 }
@@ -135,16 +141,21 @@ impl Limit {
         };
         self.worker.is_being_written = true;
         self.worker.is_absent = false;
-        Chore::Write(Box::new(write))
+        ChildAction::Write(Box::new(write))
     }
 
     /// Deletes a worker limit that has had no holders or waiting requests for `after`, or a lock
     /// after the idle timeout in its spec.
     ///
     /// The deletion is conditional on the cached version.
-    pub(crate) fn delete_if_idle(&mut self, waited_for: bool, after: Span, now: Tick) -> Chore {
-        let Some(seen) = &self.seen else {
-            return Chore::Nothing;
+    pub(crate) fn delete_if_idle(
+        &mut self,
+        waited_for: bool,
+        after: Span,
+        now: Tick,
+    ) -> ChildAction {
+        let Some(cached) = &self.cached else {
+            return ChildAction::Nothing;
         };
         let empty = self
             .status()
@@ -154,36 +165,36 @@ impl Limit {
             || !self.adds.is_empty()
             || self.worker.is_being_written
             // A new object would lose track of the slots that await refill.
-            || self.used_up(now) > 0
-            || seen.deleting;
-        let idle = seen.spec.read().and_then(|spec| spec.idle);
-        let after = match &seen.owner {
+            || self.unrefilled(now) > 0
+            || cached.deleting;
+        let idle = cached.spec.read().and_then(|spec| spec.idle);
+        let after = match &cached.owner {
             // A recreated limit would lose the slot count that a user has set.
-            Some(owner) => Some(after).filter(|_| !owner.is_lost() && !self.has_own_slots()),
+            Some(owner) => Some(after).filter(|_| !owner.is_orphaned() && !self.has_own_slots()),
             // An operator may want to inspect a paused or quarantined lock.
             None => idle.filter(|_| self.still_grants()),
         };
         let Some(after) = after.filter(|_| !busy) else {
             self.worker.idle_since = None;
             let empty_at = self.empty_at().filter(|at| *at > now);
-            return empty_at.map_or(Chore::Nothing, Chore::Wait);
+            return empty_at.map_or(ChildAction::Nothing, ChildAction::Wait);
         };
         let at = self.worker.idle_since.get_or_insert(now).after(after);
         if at > now {
-            return Chore::Wait(at);
+            return ChildAction::Wait(at);
         }
         self.worker.is_being_written = true;
-        self.worker.deleting = Some(seen.uid.clone());
-        Chore::Write(Box::new(ChildWrite::Delete {
+        self.worker.deleting = Some(cached.uid.clone());
+        ChildAction::Write(Box::new(ChildWrite::Delete {
             limit: self.key.clone(),
-            uid: seen.uid.clone(),
-            version: seen.version,
+            uid: cached.uid.clone(),
+            version: cached.version,
         }))
     }
 
     /// Handles the response to a create, update or delete. Returns `true` if the cached object was
     /// deleted.
-    pub(crate) fn worker_written(&mut self, outcome: &ChildOutcome, now: Tick) -> bool {
+    pub(crate) fn on_worker_written(&mut self, outcome: &ChildOutcome, now: Tick) -> bool {
         self.worker.is_being_written = false;
         match outcome {
             ChildOutcome::Written(_) => false,
@@ -191,16 +202,16 @@ impl Limit {
             // incarnation.
             ChildOutcome::Deleted => {
                 let deleted = self.worker.deleting.take();
-                self.seen.as_ref().map(|seen| &seen.uid) == deleted.as_ref()
+                self.cached.as_ref().map(|cached| &cached.uid) == deleted.as_ref()
             }
             ChildOutcome::Unknown => {
-                self.doubt(Doubt::Unanswered);
-                self.note_no_answer(now);
+                self.mark_stale(StaleReason::OutcomeUnknown);
+                self.back_off_after_timeout(now);
                 false
             }
             ChildOutcome::Doubtful(message) => {
-                self.doubt(Doubt::Unanswered);
-                self.note_refusal(message, now);
+                self.mark_stale(StaleReason::OutcomeUnknown);
+                self.back_off_after_rejection(message, now);
                 false
             }
         }

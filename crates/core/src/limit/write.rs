@@ -10,38 +10,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use super::sums::Leaving;
-use super::tokens::Tokens;
-use super::when::Worth;
-use super::{Limit, NewLease, NextWrite, Purpose, WriteContext};
+use super::sums::PendingRelease;
+use super::tokens::TokenAllocator;
+use super::when::WriteUrgency;
+use super::{Limit, NewLease, NextWrite, WriteContext, WritePurpose};
 use crate::data::bounds::{CONFLICTS_BEFORE_TESTED_WRITE, LEASES_MAX};
 use crate::data::{
     Batch, Guard, Lease, LimitState, Micros, Mode, ReusePurpose, StatusWrite, Tick, Token, Uid,
     Units, Version, sum,
 };
-use crate::messages::{Facts, describe};
+use crate::messages::{ConditionInputs, describe};
 
 /// The length of `-` followed by a 20-digit counter.
 const BATCH_DIGITS: usize = 21;
 
 /// A status write in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlightWrite {
     /// The write, which is resent unchanged if no response arrives.
     pub(super) write: StatusWrite,
     /// The version it was computed from.
     pub(super) base: Version,
     pub(super) adds: BTreeMap<Uid, Box<NewLease>>,
-    pub(super) removes: BTreeMap<Uid, Leaving>,
-    pub(super) purpose: Purpose,
+    pub(super) removes: BTreeMap<Uid, PendingRelease>,
+    pub(super) purpose: WritePurpose,
     pub(super) resends: u32,
     /// Whether the response was lost and a live read must determine the outcome.
-    pub(super) doubtful: bool,
+    pub(super) in_doubt: bool,
 }
 
 /// The queued changes to include in a write, and those to drop.
 #[derive(Default)]
-struct Draft {
+struct WriteDraft {
     adds: BTreeSet<Uid>,
     removes: BTreeSet<Uid>,
     /// Requests whose queued leases cannot be written.
@@ -60,31 +60,31 @@ impl Limit {
     }
 
     /// Sets the time from which the limit may make a cosmetic write.
-    pub(crate) fn set_turn(&mut self, at: Tick) {
-        self.turn = Some(at);
+    pub(crate) fn set_paced_write(&mut self, at: Tick) {
+        self.paced_write_at = Some(at);
     }
 
     /// Returns `true` if the next write can start. If a write is in flight, defers a reconcile
     /// until it completes.
     pub(crate) fn is_free_to_write(&mut self) -> bool {
-        self.look_again = self.flight.is_some();
-        !self.read.is_under_way() && self.flight.is_none() && self.seen.is_some()
+        self.reconcile_deferred = self.in_flight.is_some();
+        !self.read.is_in_flight() && self.in_flight.is_none() && self.cached.is_some()
     }
 
     /// Computes the next status and starts writing it if needed.
     pub(crate) fn next_write(&mut self, context: &WriteContext<'_>) -> NextWrite {
         let mut result = NextWrite::default();
-        let (Some(seen), Some(base)) = (&self.seen, self.status()) else {
+        let (Some(cached), Some(base)) = (&self.cached, self.status()) else {
             return result;
         };
-        let (uid, version, generation) = (seen.uid.clone(), seen.version, seen.generation);
+        let (uid, version, generation) = (cached.uid.clone(), cached.version, cached.generation);
         let base_batch = base.batch.clone();
         let mut next = base.clone();
-        if context.purpose != Purpose::Plain || self.tokens_from == Token::default() {
+        if context.purpose != WritePurpose::Plain || self.tokens_from == Token::default() {
             // After a backup is restored, previously issued tokens may be missing from the status.
             self.tokens_from = Token(context.latest.0);
         }
-        let mut draft = Draft::default();
+        let mut draft = WriteDraft::default();
         self.add_releases(context, &mut next, &mut draft);
         self.add_adoptions(context, &mut next, &mut draft);
         self.add_grants(context, &mut next, &mut draft);
@@ -98,30 +98,30 @@ impl Limit {
             self.cancel(uid);
         }
         result.dropped = draft.dropped;
-        if context.purpose == Purpose::Plain {
-            let worth = self.worth_of(&next, context, &mut result);
-            if worth != Worth::Now {
-                if worth == Worth::InTurn {
-                    result.wants_turn = self.turn.is_none();
-                    result.wakes.extend(self.turn);
+        if context.purpose == WritePurpose::Plain {
+            let urgency = self.urgency(&next, context, &mut result);
+            if urgency != WriteUrgency::Now {
+                if urgency == WriteUrgency::Paced {
+                    result.needs_pacing = self.paced_write_at.is_none();
+                    result.wakes.extend(self.paced_write_at);
                 } else {
-                    self.turn = None;
+                    self.paced_write_at = None;
                 }
                 return result;
             }
         }
-        let batch = name_batch(context);
+        let batch = batch_id(context);
         next.schema = next.format();
         next.epoch = context.epoch;
         next.leader = Some(context.process.clone());
         next.previous_batch = base_batch.clone();
         next.batch = Some(batch.clone());
         if self.conflict_base.take() == Some((generation, base_batch.clone())) {
-            self.idle_conflicts = self.idle_conflicts.saturating_add(1);
+            self.spurious_conflicts = self.spurious_conflicts.saturating_add(1);
         } else {
-            self.idle_conflicts = 0;
+            self.spurious_conflicts = 0;
         }
-        let guard = if self.idle_conflicts >= CONFLICTS_BEFORE_TESTED_WRITE {
+        let guard = if self.spurious_conflicts >= CONFLICTS_BEFORE_TESTED_WRITE {
             Guard::Tested {
                 generation,
                 batch: base_batch,
@@ -129,8 +129,8 @@ impl Limit {
         } else {
             Guard::Version(version)
         };
-        self.composed = Some((batch.clone(), context.now.tick));
-        self.turn = None;
+        self.last_computed = Some((batch.clone(), context.now.tick));
+        self.paced_write_at = None;
         let write = StatusWrite {
             limit: self.key.clone(),
             uid,
@@ -139,35 +139,40 @@ impl Limit {
             status: Arc::new(next),
         };
         result.write = Some(Box::new(write.clone()));
-        self.flight = Some(Flight {
+        self.in_flight = Some(InFlightWrite {
             write,
             base: version,
             adds: move_out(&mut self.adds, draft.adds),
             removes: move_out(&mut self.removes, draft.removes),
             purpose: context.purpose,
             resends: 0,
-            doubtful: false,
+            in_doubt: false,
         });
         result
     }
 
-    fn add_releases(&self, context: &WriteContext<'_>, next: &mut LimitState, draft: &mut Draft) {
+    fn add_releases(
+        &self,
+        context: &WriteContext<'_>,
+        next: &mut LimitState,
+        draft: &mut WriteDraft,
+    ) {
         let mut drained: Units = 0;
-        for (uid, leaving) in self.removes.iter().take(self.batch_max) {
+        for (uid, release) in self.removes.iter().take(self.batch_max) {
             draft.removes.insert(uid.clone());
-            let amount = leaving.lease.amount;
-            let comes_back = self.decay().is_some() || amount.is_rate();
-            if leaving.used && comes_back {
-                drained = drained.saturating_add(leaving.units());
+            let amount = release.lease.amount;
+            let refills = self.decay().is_some() || amount.is_rate();
+            if release.used && refills {
+                drained = drained.saturating_add(release.units());
             }
         }
         next.level = self.next_level(drained, context.now.tick);
         let stays = |lease: &mut Lease| {
-            let leaving = self.removes.get(&lease.uid);
-            let leaving = leaving.filter(|_| draft.removes.contains(&lease.uid));
-            let keeps = leaving.map_or(Some(lease.amount), |leaving| leaving.keeps);
-            lease.amount = keeps.unwrap_or(lease.amount);
-            keeps.is_some()
+            let release = self.removes.get(&lease.uid);
+            let release = release.filter(|_| draft.removes.contains(&lease.uid));
+            let retained = release.map_or(Some(lease.amount), |release| release.retained);
+            lease.amount = retained.unwrap_or(lease.amount);
+            retained.is_some()
         };
         next.leases.retain_mut(stays);
         next.adopted.retain_mut(stays);
@@ -175,23 +180,30 @@ impl Limit {
 
     /// Adds holders that are already running, even if they exceed the capacity: to `leases` if they
     /// all fit, and otherwise to `adopted`.
-    fn add_adoptions(&self, context: &WriteContext<'_>, next: &mut LimitState, draft: &mut Draft) {
+    fn add_adoptions(
+        &self,
+        context: &WriteContext<'_>,
+        next: &mut LimitState,
+        draft: &mut WriteDraft,
+    ) {
         let mut floor = next.last_token;
         let mut adopted = Vec::new();
         for (uid, new) in &self.adds {
-            let Some(token) = new.runs_with else { continue };
+            let Some(token) = new.running_token else {
+                continue;
+            };
             // The holder was found running during a write that failed, and has since terminated.
-            let leaving = self.removes.get(uid);
-            let has_ended = leaving
-                .is_some_and(|it| it.keeps.is_none() && it.lease.attempt == new.lease.attempt);
-            if has_ended || new.is_void {
+            let release = self.removes.get(uid);
+            let has_terminated = release
+                .is_some_and(|it| it.retained.is_none() && it.lease.attempt == new.lease.attempt);
+            if has_terminated || new.is_void {
                 draft.dropped.push(uid.clone());
                 continue;
             }
-            if new.is_doubtful {
+            if new.is_unconfirmed {
                 continue;
             }
-            let token = token.believed(context.latest);
+            let token = token.if_plausible(context.latest);
             floor = floor.max(token);
             next.leases.retain(|other| other.uid != *uid);
             next.adopted.retain(|other| other.uid != *uid);
@@ -200,7 +212,7 @@ impl Limit {
         }
         // All or none go to `leases`, which must not grow beyond the capacity.
         let more = sum(adopted.iter().map(|lease| lease.amount.units()));
-        let fits = next.units().saturating_add(more) <= self.room();
+        let fits = next.units().saturating_add(more) <= self.usable_capacity();
         let list = if fits {
             &mut next.leases
         } else {
@@ -213,30 +225,35 @@ impl Limit {
                 draft.adds.remove(&lease.uid);
             }
         }
-        if context.purpose == Purpose::CountRunning {
+        if context.purpose == WritePurpose::CountRunning {
             // An earlier write may have added running holders without raising `last_token`,
             // because the limit was over its capacity.
             let held = next.entries().map(|lease| lease.token);
             // If the recount reused a list, this is the first write to record the token floor.
-            let begin = self.token_floor(floor, context.latest);
-            next.last_token = held.fold(begin, Token::max);
+            let start = self.token_floor(floor, context.latest);
+            next.last_token = held.fold(start, Token::max);
             // Move all entries to one list, so that the admission rule that forbids `leases` from
             // growing beyond the capacity has nothing to compare.
-            if next.units() > self.room() {
+            if next.units() > self.usable_capacity() {
                 next.adopted.append(&mut next.leases);
             } else {
                 next.leases.append(&mut next.adopted);
             }
-        } else if floor > next.last_token && next.units() <= self.room() {
+        } else if floor > next.last_token && next.units() <= self.usable_capacity() {
             next.last_token = floor;
         }
     }
 
-    fn add_grants(&self, context: &WriteContext<'_>, next: &mut LimitState, draft: &mut Draft) {
+    fn add_grants(
+        &self,
+        context: &WriteContext<'_>,
+        next: &mut LimitState,
+        draft: &mut WriteDraft,
+    ) {
         let is_family = self.spec().is_none_or(|spec| spec.family.is_some());
         let grants = self.still_grants() && !is_family;
-        let used_up = self.units_of(next.level);
-        let mut used = next.units().saturating_add(used_up);
+        let unrefilled = self.units_of(next.level);
+        let mut used = next.units().saturating_add(unrefilled);
         let floor = self.token_floor(next.last_token, context.latest);
         let is_reused = |new: &NewLease| match new.reuse {
             Some(ReusePurpose::Hold) => self.decay().is_none(),
@@ -248,9 +265,9 @@ impl Limit {
             .values()
             .filter(|new| is_reused(new))
             .take(self.batch_max);
-        let mut tokens = Tokens::new(self.given(next), floor, reused.count());
+        let mut tokens = TokenAllocator::new(self.highest_issued(next), floor, reused.count());
         for (uid, new) in &self.adds {
-            if new.runs_with.is_some() {
+            if new.running_token.is_some() {
                 continue;
             }
             if draft.adds.len() >= self.batch_max {
@@ -258,22 +275,24 @@ impl Limit {
             }
             let after = used.saturating_add(new.lease.amount.units());
             // The grant was planned before the decay was removed from the spec.
-            let never_back = new.lease.amount.is_rate() && self.decay().is_none();
-            let leaves = draft.removes.contains(uid) && self.is_leaving(uid);
-            let stays = self.held.contains_key(uid) && !leaves;
-            let mut left = tokens;
-            let (token, uses) = left.give(is_reused(new));
-            let fits =
-                after <= self.room() && next.leases.len() < LEASES_MAX && token <= Token::MAX;
-            let is_shared = !self.exceeds_share_in(next, &new.lease.namespace, new.lease.amount);
-            if grants && fits && is_shared && !stays && !never_back && !new.is_void {
+            let never_refills = new.lease.amount.is_rate() && self.decay().is_none();
+            let is_released = draft.removes.contains(uid) && self.is_releasing(uid);
+            let stays = self.held.contains_key(uid) && !is_released;
+            let mut remaining = tokens;
+            let (token, uses) = remaining.allocate(is_reused(new));
+            let fits = after <= self.usable_capacity()
+                && next.leases.len() < LEASES_MAX
+                && token <= Token::MAX;
+            let within_share = !self.exceeds_share_in(next, &new.lease.namespace, new.lease.amount);
+            if grants && fits && within_share && !stays && !never_refills && !new.is_void {
                 used = after;
-                tokens = left;
+                tokens = remaining;
                 let takes = new.reuse == Some(ReusePurpose::Rate);
-                let part = takes.then(|| self.part_left(new.lease.amount.units(), next));
+                let allotment_rate =
+                    takes.then(|| self.available_allotment_rate(new.lease.amount.units(), next));
                 next.leases.push(Lease {
                     uses,
-                    comes_back: part.flatten(),
+                    comes_back: allotment_rate.flatten(),
                     ..lease(new, token, context)
                 });
                 draft.adds.insert(uid.clone());
@@ -285,34 +304,34 @@ impl Limit {
     }
 
     /// Returns the highest token that may have been issued.
-    fn given(&self, next: &LimitState) -> Token {
+    fn highest_issued(&self, next: &LimitState) -> Token {
         let held = next.entries().map(|lease| lease.token);
-        let shown = self.adds.values().filter_map(|new| new.runs_with);
+        let running = self.adds.values().filter_map(|new| new.running_token);
         let known = next.last_token.max(self.tokens_from);
-        held.chain(shown).fold(known, Token::max)
+        held.chain(running).fold(known, Token::max)
     }
 
     /// Returns the floor for new tokens: the maximum of the last token, the tokens of running
     /// holders, and the server's clock in microseconds. The clock keeps tokens increasing when a
     /// limit is recreated.
     fn token_floor(&self, last: Token, latest: Micros) -> Token {
-        let evidence = self.adds.values().filter_map(|new| new.runs_with);
+        let evidence = self.adds.values().filter_map(|new| new.running_token);
         evidence
-            .map(|token| token.believed(latest))
+            .map(|token| token.if_plausible(latest))
             .fold(last.max(Token(latest.0)), Token::max)
             .min(Token::MAX)
     }
 
     fn add_purpose(&self, context: &WriteContext<'_>, next: &mut LimitState) {
         match context.purpose {
-            Purpose::Plain if self.open_wanted && self.mode() == Some(Mode::Disabled) => {
+            WritePurpose::Plain if self.open_wanted && self.mode() == Some(Mode::Disabled) => {
                 next.open = true;
                 next.fenced = false;
             }
             // `fenced: false` makes the leader recount the limit when the quarantine is lifted.
-            Purpose::Plain if self.set_aside().is_some() => next.fenced = false,
-            Purpose::Plain => {}
-            Purpose::Floor => {
+            WritePurpose::Plain if self.manual_quarantine().is_some() => next.fenced = false,
+            WritePurpose::Plain => {}
+            WritePurpose::Floor => {
                 next.fenced = false;
                 // Leases exist if the limit was temporarily Disabled. Their tokens do not exceed
                 // `last_token`, which a limit over its capacity is not allowed to raise.
@@ -321,7 +340,7 @@ impl Limit {
                     next.last_token = floor.max(next.last_token);
                 }
             }
-            Purpose::CountRunning => {
+            WritePurpose::CountRunning => {
                 next.fenced = true;
                 next.open = false;
             }
@@ -330,24 +349,24 @@ impl Limit {
 
     /// Fills in the informational fields of a status.
     fn describe(&self, context: &WriteContext<'_>, next: &mut LimitState) {
-        let Some(seen) = &self.seen else { return };
-        let facts = Facts {
+        let Some(cached) = &self.cached else { return };
+        let inputs = ConditionInputs {
             kind: self.key.kind,
-            generation: seen.generation,
-            deleting: seen.deleting,
+            generation: cached.generation,
+            deleting: cached.deleting,
             spec: self.spec(),
-            outside: self.outside().map_or(0, |outside| outside.units),
-            used_up: self.units_of(next.level),
+            external: self.outside().map_or(0, |outside| outside.units),
+            consumed: self.units_of(next.level),
             quarantine: self.quarantine(),
-            refusal: self.refusal.as_ref(),
-            refusals: self.refusals,
-            is_adopting: self.recount == super::Recount::Adopting,
+            rejection: self.last_rejection.as_ref(),
+            rejections: self.rejections,
+            is_adopting: self.recount == super::RecountPhase::Adopting,
             waiting: context.waiting,
             guards_missing: context.guards_missing,
             crds_lacking: context.crds_lacking,
             now: context.now.server,
         };
-        describe(&facts, next);
+        describe(&inputs, next);
     }
 }
 
@@ -373,7 +392,7 @@ fn move_out<T>(from: &mut BTreeMap<Uid, T>, uids: BTreeSet<Uid>) -> BTreeMap<Uid
 }
 
 /// Returns the batch id: the process id and the sequence number of the write.
-fn name_batch(context: &WriteContext<'_>) -> Batch {
+fn batch_id(context: &WriteContext<'_>) -> Batch {
     let process = context.process.as_str();
     let mut name = String::with_capacity(process.len().saturating_add(BATCH_DIGITS));
     let _ = write!(name, "{process}-{}", context.number);

@@ -7,7 +7,7 @@ use crate::data::{LimitKey, LimitKind, Name};
 
 /// Advice for an oversized request. Raising the limit comes second, because the limit protects a
 /// resource and applies to every request.
-pub(super) const ASK_FOR_FEWER: &str =
+pub(super) const REQUEST_FEWER: &str =
     "request fewer, or raise spec.slots, which changes the limit for everyone";
 
 /// Why a request cannot be granted now.
@@ -176,7 +176,7 @@ impl Cause {
                 ),
             },
             Self::ExceedsLimit(limit) => {
-                format!("requested more slots than {limit} has; {ASK_FOR_FEWER}")
+                format!("requested more slots than {limit} has; {REQUEST_FEWER}")
             }
             Self::ExceedsShare(limit) => format!(
                 "requested more slots of {limit} than one namespace may hold; request fewer, or raise spec.maxSlotsPerNamespace, which changes the share of every namespace"

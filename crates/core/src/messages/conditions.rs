@@ -11,21 +11,21 @@ use crate::data::{Condition, LimitKey, LimitKind, LimitSpec, LimitState, Micros,
 
 /// The inputs to a limit's conditions, apart from its status.
 #[derive(Debug)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct ConditionInputs<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) generation: i64,
     pub(crate) deleting: bool,
     /// The spec, or `None` if it is invalid.
     pub(crate) spec: Option<&'a LimitSpec>,
     /// Units in use outside Sluice.
-    pub(crate) outside: Units,
+    pub(crate) external: Units,
     /// Units that were consumed and have not refilled yet.
-    pub(crate) used_up: Units,
+    pub(crate) consumed: Units,
     pub(crate) quarantine: Option<Quarantine>,
     /// The API server's message for the last rejected write.
-    pub(crate) refusal: Option<&'a Arc<str>>,
+    pub(crate) rejection: Option<&'a Arc<str>>,
     /// The number of consecutive rejected writes.
-    pub(crate) refusals: u32,
+    pub(crate) rejections: u32,
     /// Whether running holders are about to be adopted into the status.
     pub(crate) is_adopting: bool,
     /// The number of waiting requests.
@@ -44,30 +44,30 @@ pub(crate) type Conditions = BTreeMap<Arc<str>, Condition>;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Quarantine {
     /// Quarantined by an operator: the operator's reason, and the limit that has the annotation.
-    SetAside(Arc<str>, LimitKey),
+    Manual(Arc<str>, LimitKey),
     /// The object is invalid, as the message explains.
-    NotUnderstood(Arc<str>),
+    Invalid(Arc<str>),
 }
 
 impl Quarantine {
     /// Returns the reason of the `Quarantined` condition.
     fn reason(&self) -> &'static str {
         match self {
-            Self::SetAside(..) => "SetAside",
-            Self::NotUnderstood(_) => "NotUnderstood",
+            Self::Manual(..) => "SetAside",
+            Self::Invalid(_) => "NotUnderstood",
         }
     }
 
     /// Returns a message with the cause of the quarantine and how to end it.
     pub(crate) fn message(&self) -> Cow<'_, str> {
         match self {
-            Self::SetAside(said, key) => format!(
-                "quarantined by an operator ({said}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
+            Self::Manual(reason, key) => format!(
+                "quarantined by an operator ({reason}). To end the quarantine, run `sluice quarantine {} --end -n {}` or remove the annotation sluice.dev/quarantine; running pods are counted first",
                 key.short(),
                 key.namespace
             )
             .into(),
-            Self::NotUnderstood(why) => (&**why).into(),
+            Self::Invalid(why) => (&**why).into(),
         }
     }
 }
@@ -80,37 +80,37 @@ const QUARANTINED: &str = "Quarantined";
 const UNGUARDED: &str = "Unguarded";
 
 /// Fills in the informational fields of a status.
-pub(crate) fn describe(facts: &Facts<'_>, next: &mut LimitState) {
-    next.observed_generation = facts.generation;
-    if let (LimitKind::Limit, Some(spec)) = (facts.kind, facts.spec) {
+pub(crate) fn describe(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
+    next.observed_generation = inputs.generation;
+    if let (LimitKind::Limit, Some(spec)) = (inputs.kind, inputs.spec) {
         next.slots = Some(spec.capacity);
     }
-    next.in_use = match facts.kind {
+    next.in_use = match inputs.kind {
         LimitKind::Limit => i64::try_from(next.held()).unwrap_or(i64::MAX),
         LimitKind::Lock => i64::try_from(next.entries().count()).unwrap_or(i64::MAX),
     };
-    let decays = facts.spec.is_some_and(|spec| spec.decay.is_some());
-    next.taken = decays.then(|| next.units().saturating_add(facts.used_up));
-    next.waiting = i64::try_from(facts.waiting).unwrap_or(i64::MAX);
-    let (ready, reason, message) = readiness(facts, next);
-    facts.condition(next, READY, ready, reason, &message);
-    describe_room(facts, next);
-    describe_troubles(facts, next);
+    let decays = inputs.spec.is_some_and(|spec| spec.decay.is_some());
+    next.taken = decays.then(|| next.units().saturating_add(inputs.consumed));
+    next.waiting = i64::try_from(inputs.waiting).unwrap_or(i64::MAX);
+    let (ready, reason, message) = readiness(inputs, next);
+    inputs.condition(next, READY, ready, reason, &message);
+    describe_capacity(inputs, next);
+    describe_quarantined(inputs, next);
 }
 
-fn describe_room(facts: &Facts<'_>, next: &mut LimitState) {
-    let capacity = facts.spec.map_or(0, |spec| spec.capacity);
-    let counts = facts
+fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
+    let capacity = inputs.spec.map_or(0, |spec| spec.capacity);
+    let counts = inputs
         .spec
         .is_some_and(|spec| spec.mode != Mode::Disabled && spec.family.is_none());
     let taken = next.taken.unwrap_or_else(|| next.held());
-    let full = counts && taken.saturating_add(facts.outside) >= capacity;
+    let full = counts && taken.saturating_add(inputs.external) >= capacity;
     let (reason, message) = match (counts, full) {
         (true, true) if next.taken.is_some() => (
             "Full",
             "all slots are used and refill over time; further requests wait",
         ),
-        (true, true) if facts.outside > 0 => (
+        (true, true) if inputs.external > 0 => (
             "Full",
             "all slots are held or used outside Sluice; further requests wait",
         ),
@@ -118,7 +118,7 @@ fn describe_room(facts: &Facts<'_>, next: &mut LimitState) {
         (true, false) => ("RoomLeft", "some slots are free"),
         (false, _) => ("NotCounted", "this limit does not count holders"),
     };
-    facts.condition(next, SATURATED, full, reason, message);
+    inputs.condition(next, SATURATED, full, reason, message);
     let over = counts && next.held() > capacity;
     let (reason, message) = if over {
         (
@@ -128,30 +128,30 @@ fn describe_room(facts: &Facts<'_>, next: &mut LimitState) {
     } else {
         ("WithinCapacity", "usage is within capacity")
     };
-    facts.condition(next, OVER_COMMITTED, over, reason, message);
+    inputs.condition(next, OVER_COMMITTED, over, reason, message);
 }
 
-fn describe_troubles(facts: &Facts<'_>, next: &mut LimitState) {
-    let (held_back, reason, message) = match (&facts.quarantine, facts.refusal) {
+fn describe_quarantined(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
+    let (is_quarantined, reason, message) = match (&inputs.quarantine, inputs.rejection) {
         (Some(why), _) => (true, why.reason(), why.message()),
-        (None, Some(why)) if facts.refusals >= 2 => (true, "WritesRefused", (&**why).into()),
+        (None, Some(why)) if inputs.rejections >= 2 => (true, "WritesRefused", (&**why).into()),
         (None, _) => (false, "Trusted", "no problem found".into()),
     };
-    facts.condition(next, QUARANTINED, held_back, reason, &message);
-    describe_guards(facts, next);
+    inputs.condition(next, QUARANTINED, is_quarantined, reason, &message);
+    describe_guards(inputs, next);
 }
 
 /// Sets the `Unguarded` condition: whether the admission policies and CRDs are complete.
-fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
+fn describe_guards(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
     fn named(names: Option<&Arc<str>>) -> Option<&str> {
         names.map(|it| &**it).filter(|it| !it.is_empty())
     }
-    let policies = named(facts.guards_missing).map(|missing| {
+    let policies = named(inputs.guards_missing).map(|missing| {
         format!(
             "admission policies are not in force: {missing}; pods may run without their slots, and users with permission to patch pods or claims can change the fields that Sluice manages"
         )
     });
-    let crds = named(facts.crds_lacking).map(|lacking| {
+    let crds = named(inputs.crds_lacking).map(|lacking| {
         format!(
             "the CustomResourceDefinitions are older than the controller and lack {lacking}; the API server drops or rejects these fields until you apply the CRDs of this version"
         )
@@ -165,7 +165,7 @@ fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
         }
         // When policies are not checked, only correct a condition that already exists.
         (None, None)
-            if facts.guards_missing.is_none() && !next.conditions.contains_key(UNGUARDED) =>
+            if inputs.guards_missing.is_none() && !next.conditions.contains_key(UNGUARDED) =>
         {
             return;
         }
@@ -174,7 +174,7 @@ fn describe_guards(facts: &Facts<'_>, next: &mut LimitState) {
             (false, "PoliciesPresent", message)
         }
     };
-    facts.condition(next, UNGUARDED, unguarded, reason, &message);
+    inputs.condition(next, UNGUARDED, unguarded, reason, &message);
 }
 
 /// Returns the current conditions with the quarantine added, for a status that cannot be written as
@@ -183,21 +183,24 @@ pub(crate) fn describe_quarantine(
     why: &Quarantine,
     generation: i64,
     now: Micros,
-    shown: &Arc<Conditions>,
+    current: &Arc<Conditions>,
 ) -> Arc<Conditions> {
-    let mut conditions = Arc::clone(shown);
+    let mut conditions = Arc::clone(current);
     let message = why.message();
-    for said in [
+    for condition in [
         (READY, false, "Quarantined", &*message),
         (QUARANTINED, true, why.reason(), &*message),
     ] {
-        set(&mut conditions, generation, now, said);
+        set(&mut conditions, generation, now, condition);
     }
     conditions
 }
 
-fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str, Cow<'a, str>) {
-    let spec = match (facts.spec, &facts.quarantine) {
+fn readiness<'a>(
+    inputs: &'a ConditionInputs<'_>,
+    next: &LimitState,
+) -> (bool, &'static str, Cow<'a, str>) {
+    let spec = match (inputs.spec, &inputs.quarantine) {
         (None, why) => {
             let why = why.as_ref().map(Quarantine::message).unwrap_or_default();
             return (false, "SpecInvalid", why);
@@ -205,7 +208,7 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
         (Some(_), Some(why)) => return (false, "Quarantined", why.message()),
         (Some(spec), None) => spec,
     };
-    if facts.deleting {
+    if inputs.deleting {
         return (
             false,
             "Deleting",
@@ -221,8 +224,8 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
             "Disabled",
             "pods start without waiting and are not counted".into(),
         ),
-        _ if !next.fenced => match facts.refusal {
-            Some(why) if facts.is_adopting => (false, "TooManyHolders", (&**why).into()),
+        _ if !next.fenced => match inputs.rejection {
+            Some(why) if inputs.is_adopting => (false, "TooManyHolders", (&**why).into()),
             _ => (
                 false,
                 "Recounting",
@@ -247,7 +250,7 @@ fn readiness<'a>(facts: &'a Facts<'_>, next: &LimitState) -> (bool, &'static str
     }
 }
 
-impl Facts<'_> {
+impl ConditionInputs<'_> {
     /// Sets a condition if it has changed.
     fn condition(
         &self,
@@ -257,8 +260,8 @@ impl Facts<'_> {
         reason: &str,
         message: &str,
     ) {
-        let said = (kind, holds, reason, message);
-        set(&mut status.conditions, self.generation, self.now, said);
+        let condition = (kind, holds, reason, message);
+        set(&mut status.conditions, self.generation, self.now, condition);
     }
 }
 

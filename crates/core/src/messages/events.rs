@@ -8,11 +8,11 @@ use crate::data::{HolderKind, LimitKey, Token};
 
 /// The content of an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Notice {
+pub(crate) enum EventMessage {
     /// A request is waiting, with its cause and message.
-    Waits(Cause, String),
+    Waiting(Cause, String),
     /// Some requests waiting for this limit did not get an individual event.
-    ManyWait(LimitKey, usize),
+    ManyWaiting(LimitKey, usize),
     /// A request that had a waiting event was granted after this many seconds.
     Granted(HolderKind, u64),
     /// A request timed out, with this message.
@@ -35,7 +35,7 @@ pub(crate) enum Notice {
     /// This holder's slots were released at an operator's request.
     FreedByOperator(String),
     /// A running pod has an implausibly high token.
-    TokenDisbelieved(LimitKey, Token),
+    ImplausibleToken(LimitKey, Token),
     /// A limit was deleted while it had this many holders.
     GoneWhileHeld(usize),
     /// A restored backup reverted a limit to an older version.
@@ -46,7 +46,7 @@ pub(crate) enum Notice {
     QuarantineEnded,
 }
 
-impl Notice {
+impl EventMessage {
     /// Returns whether the event's type is `Warning`.
     pub(crate) const fn is_warning(&self) -> bool {
         self.kind().1
@@ -60,9 +60,9 @@ impl Notice {
     /// Returns the reason and whether the event is a warning.
     const fn kind(&self) -> (&'static str, bool) {
         match self {
-            Self::Waits(cause, _) => (cause.reason(), cause.needs_attention()),
+            Self::Waiting(cause, _) => (cause.reason(), cause.needs_attention()),
             Self::GaveUp(cause, _) => (cause.reason(), true),
-            Self::ManyWait(..) => ("ManyWaiting", false),
+            Self::ManyWaiting(..) => ("ManyWaiting", false),
             Self::Granted(..) => ("SlotsGranted", false),
             Self::TimedOut(_) => ("SlotTimeout", true),
             Self::AbortRefused(_) => ("AbortRefused", true),
@@ -73,7 +73,7 @@ impl Notice {
             Self::Freed(HolderKind::Claim, _) => ("ClaimEnded", true),
             Self::Freed(HolderKind::Pod | HolderKind::Job, _) => ("PresumedRelease", true),
             Self::FreedByOperator(_) => ("ForcedRelease", true),
-            Self::TokenDisbelieved(..) => ("TokenDisbelieved", true),
+            Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
             Self::GoneWhileHeld(_) => ("GoneWhileHeld", true),
             Self::BackupRestored => ("BackupRestored", true),
             Self::Quarantined(_) => ("Quarantined", true),
@@ -84,17 +84,17 @@ impl Notice {
     /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
-            Self::Waits(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) => note,
-            Self::ManyWait(key, waiting) => format!(
+            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) => note,
+            Self::ManyWaiting(key, waiting) => format!(
                 "{waiting} pods and claims are waiting for {key}; events for some of them were suppressed"
             ),
             Self::Granted(kind, seconds) => {
-                let told = match kind {
+                let suffix = match kind {
                     HolderKind::Pod => "; the pod can be scheduled",
                     HolderKind::Claim => "",
                     HolderKind::Job => "; the Job can start",
                 };
-                format!("granted after {seconds} s{told}")
+                format!("granted after {seconds} s{suffix}")
             }
             Self::AbortRefused(message) => format!(
                 "failed to cancel this grant: the API server rejected the update of sluice.dev/attempt: {message}. Its slots remain allocated until the update succeeds"
@@ -121,7 +121,7 @@ impl Notice {
             Self::FreedByOperator(holder) => format!(
                 "released the slots of {holder} at an operator's request (annotation sluice.dev/release)"
             ),
-            Self::TokenDisbelieved(key, token) => format!(
+            Self::ImplausibleToken(key, token) => format!(
                 "a running pod has token {} for {key}, which is implausibly high; the pod is counted, but its token is ignored",
                 token.0
             ),

@@ -12,12 +12,13 @@ mod waiting;
 
 pub use cause::Cause;
 pub(crate) use conditions::{
-    Conditions, Facts, Quarantine, SATURATED, describe, describe_quarantine,
+    ConditionInputs, Conditions, Quarantine, SATURATED, describe, describe_quarantine,
 };
-pub(crate) use events::Notice;
+pub(crate) use events::EventMessage;
 pub use reason::{Reason, RequestPhase};
-pub use told::{NO_PODS, Told, is_met_by_controllers, is_missing, lacks_room, unread};
+pub use told::{NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread};
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
-    Ahead, Crowd, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out, too_large,
+    Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out,
+    too_large,
 };

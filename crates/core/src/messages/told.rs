@@ -11,7 +11,7 @@ use crate::data::LimitKey;
 
 /// The state of a request, with a reason and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Told {
+pub struct RequestStatus {
     /// `Waiting`, `Granting`, `Aborting` or `Held`. See [`phase`](Self::phase).
     pub state: &'static str,
     /// The reason, in CamelCase. See [`reason`](Self::reason()).
@@ -26,7 +26,7 @@ pub struct Told {
     pub limit: Option<LimitKey>,
 }
 
-impl Told {
+impl RequestStatus {
     /// Returns the status of a waiting request.
     pub(crate) fn waiting(cause: &Cause, message: WaitMessage) -> Self {
         Self {
@@ -45,7 +45,7 @@ impl Told {
     }
 
     /// Returns the status of a request that is not waiting and needs no user action.
-    pub(crate) fn under_way(phase: RequestPhase, message: &str) -> Self {
+    pub(crate) fn in_phase(phase: RequestPhase, message: &str) -> Self {
         let state = phase.as_str();
         Self {
             state,

@@ -4,17 +4,17 @@
 //! `; create it` and `(spec.timeoutSeconds); `, which the tests below pin.
 
 use super::Cause;
-use super::cause::ASK_FOR_FEWER;
+use super::cause::REQUEST_FEWER;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
-    Amount, Decay, HolderKind, Lease, LimitKey, LimitKind, LimitState, Micros, Name, Outside, Span,
-    Units,
+    Amount, Decay, ExternalUsage, HolderKind, Lease, LimitKey, LimitKind, LimitState, Micros, Name,
+    Span, Units,
 };
 
 /// The suffix that follows the queue position.
 const AHEAD: &str = " ahead";
 /// The maximum number of holders listed in one message.
-const HOLDERS_NAMED_MAX: usize = 3;
+const HOLDERS_LISTED_MAX: usize = 3;
 
 /// The requests ahead of another in a limit's queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -27,19 +27,19 @@ pub(crate) struct Ahead {
 
 /// The state of the limit that blocks a request.
 #[derive(Debug)]
-pub(crate) struct Crowd<'a> {
+pub(crate) struct WaitContext<'a> {
     pub(crate) kind: LimitKind,
     pub(crate) capacity: Units,
     pub(crate) decay: Option<Decay>,
     /// Units that were consumed and have not refilled yet.
-    pub(crate) used_up: Units,
+    pub(crate) consumed: Units,
     /// External usage, and the current time.
-    pub(crate) outside: Option<(Outside, Micros)>,
+    pub(crate) outside: Option<(ExternalUsage, Micros)>,
     pub(crate) status: Option<&'a LimitState>,
     /// Units that are held or being granted, including those not yet in the status.
     pub(crate) taken: Units,
     /// The requested units.
-    pub(crate) asked: Units,
+    pub(crate) requested: Units,
     /// The requests ahead, or `None` if the request is not queued or the queue is only partly
     /// known.
     pub(crate) ahead: Option<Ahead>,
@@ -73,19 +73,21 @@ impl From<String> for WaitMessage {
 }
 
 /// Explains a wait for a limit that is full or reserved, including usage and queue position.
-pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
-    let (summary, usage) = numbers(cause, crowd);
+pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
+    let (summary, usage) = summary_and_usage(cause, context);
     let mut text = format!("{summary}{usage}");
-    let is_used_outside = crowd.outside.is_some_and(|(outside, _)| outside.units > 0);
+    let is_used_outside = context
+        .outside
+        .is_some_and(|(outside, _)| outside.units > 0);
     let mut separator = if is_used_outside { "; " } else { ", " };
-    if let Some(own) = crowd.own {
+    if let Some(own) = context.own {
         text.push_str(&format!(", {own} by this namespace"));
         separator = "; ";
     }
     if let Some(Ahead {
         requests,
         hold_fewer,
-    }) = crowd.ahead
+    }) = context.ahead
     {
         let more = if requests == AHEAD_COUNTED_MAX {
             " or more"
@@ -99,9 +101,9 @@ pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
             ));
         }
     }
-    let holders = crowd
+    let holders = context
         .status
-        .map_or_else(Vec::new, |status| holders_in(status, crowd.namespace));
+        .map_or_else(Vec::new, |status| holders_in(status, context.namespace));
     if !holders.is_empty() {
         text.push_str(&format!(
             "; held in this namespace by {}",
@@ -111,36 +113,36 @@ pub(crate) fn explain(cause: &Cause, crowd: &Crowd<'_>) -> WaitMessage {
     WaitMessage {
         text,
         summary: Some(summary),
-        ahead: crowd.ahead.and_then(|it| u32::try_from(it.requests).ok()),
+        ahead: context.ahead.and_then(|it| u32::try_from(it.requests).ok()),
     }
 }
 
 /// Returns the message for a request that is larger than the limit.
-pub(crate) fn too_large(limit: &LimitKey, asked: Units, capacity: Units) -> String {
-    let plural = if asked == 1 { "" } else { "s" };
-    format!("requested {asked} slot{plural} of {limit}, which has {capacity}; {ASK_FOR_FEWER}")
+pub(crate) fn too_large(limit: &LimitKey, requested: Units, capacity: Units) -> String {
+    let plural = if requested == 1 { "" } else { "s" };
+    format!("requested {requested} slot{plural} of {limit}, which has {capacity}; {REQUEST_FEWER}")
 }
 
 /// Returns the hint for a lock that was requested as a limit, or vice versa.
-pub(crate) fn other_kind(there: &LimitKey) -> String {
-    let (asked, right) = match there.kind {
+pub(crate) fn other_kind(existing: &LimitKey) -> String {
+    let (requested, correct) = match existing.kind {
         LimitKind::Limit => ("locks", "slots"),
         LimitKind::Lock => ("slots", "locks"),
     };
-    let kind = there.kind.word();
-    format!("a {kind} with that name exists: request it under {right}, not under {asked}")
+    let kind = existing.kind.word();
+    format!("a {kind} with that name exists: request it under {correct}, not under {requested}")
 }
 
 /// Returns the hint for a name that closely resembles an existing limit or lock.
-pub(crate) fn misspelt(there: &LimitKey) -> String {
-    format!("did you mean {}?", there.text())
+pub(crate) fn misspelt(existing: &LimitKey) -> String {
+    format!("did you mean {}?", existing.text())
 }
 
 /// Returns the hint for a limit or lock of the same name in another namespace that the request may
 /// use. Creating a second one would count its holders separately.
-pub(crate) fn in_namespace(there: &LimitKey) -> String {
-    let (namespace, name) = (&there.namespace, there.text());
-    format!("{there} exists and serves this namespace: write {namespace}/{name} to use it")
+pub(crate) fn in_namespace(existing: &LimitKey) -> String {
+    let (namespace, name) = (&existing.namespace, existing.text());
+    format!("{existing} exists and serves this namespace: write {namespace}/{name} to use it")
 }
 
 /// Parses the queue position from a controller's message, or returns `None` if it has none.
@@ -148,67 +150,76 @@ pub(crate) fn in_namespace(there: &LimitKey) -> String {
 /// This is only a fallback for controllers that do not write `status.ahead`.
 pub fn ahead_in(message: &str) -> Option<u32> {
     let parts = message.split(['.', ',', ';']);
-    let mut numbers = parts.filter_map(|part| part.strip_suffix(AHEAD));
-    numbers.find_map(|number| number.split_whitespace().next()?.parse().ok())
+    let mut summary_and_usage = parts.filter_map(|part| part.strip_suffix(AHEAD));
+    summary_and_usage.find_map(|number| number.split_whitespace().next()?.parse().ok())
 }
 
 /// Returns the summary of the message and the usage figures that follow it.
-fn numbers(cause: &Cause, crowd: &Crowd<'_>) -> (String, String) {
+fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, String) {
     // Include grants in progress. Otherwise the message would report free slots for a full limit.
-    let held = crowd.status.map_or(0, LimitState::units).max(crowd.taken);
-    let lacks = if let Cause::NoRoom(limit) = cause {
+    let held = context
+        .status
+        .map_or(0, LimitState::units)
+        .max(context.taken);
+    let exhausted = if let Cause::NoRoom(limit) = cause {
         Some(limit)
     } else {
         None
     };
-    match (crowd.kind, crowd.decay, lacks) {
+    match (context.kind, context.decay, exhausted) {
         (LimitKind::Lock, ..) => {
-            let holders = crowd.status.map_or(0, |status| status.entries().count());
+            let holders = context.status.map_or(0, |status| status.entries().count());
             let plural = if holders == 1 { "" } else { "s" };
             let usage = format!("; it has {holders} holder{plural}");
-            (reserved(cause, crowd), usage)
+            (reserved(cause, context), usage)
         }
-        (LimitKind::Limit, None, lacks) => {
-            let outside = crowd.outside.filter(|(outside, _)| outside.units > 0);
+        (LimitKind::Limit, None, exhausted) => {
+            let outside = context.outside.filter(|(outside, _)| outside.units > 0);
             let used = held.saturating_add(outside.map_or(0, |(outside, _)| outside.units));
-            let said = match lacks {
-                Some(limit) if used >= crowd.capacity => format!("{limit} is full"),
+            let summary = match exhausted {
+                Some(limit) if used >= context.capacity => format!("{limit} is full"),
                 Some(limit) => {
-                    format!("{limit} has insufficient capacity for {} more", crowd.asked)
+                    format!(
+                        "{limit} has insufficient capacity for {} more",
+                        context.requested
+                    )
                 }
-                None => reserved(cause, crowd),
+                None => reserved(cause, context),
             };
             let outside = outside.map(|(outside, now)| format!(", {}", outside.describe(now)));
             let usage = format!(
                 "; {held} of {} slots are held{}",
-                crowd.capacity,
+                context.capacity,
                 outside.unwrap_or_default()
             );
-            (said, usage)
+            (summary, usage)
         }
-        (LimitKind::Limit, Some(decay), lacks) => {
-            let (said, separator) = match lacks {
+        (LimitKind::Limit, Some(decay), exhausted) => {
+            let (summary, separator) = match exhausted {
                 Some(limit) => (
-                    format!("{limit} has insufficient capacity for {} more", crowd.asked),
+                    format!(
+                        "{limit} has insufficient capacity for {} more",
+                        context.requested
+                    ),
                     ':',
                 ),
-                None => (reserved(cause, crowd), ';'),
+                None => (reserved(cause, context), ';'),
             };
             let usage = format!(
                 "{separator} {} of {} used, refilling {} {}",
-                held.saturating_add(crowd.used_up),
-                crowd.capacity,
+                held.saturating_add(context.consumed),
+                context.capacity,
                 decay.slots,
-                every(decay.period)
+                format_period(decay.period)
             );
-            (said, usage)
+            (summary, usage)
         }
     }
 }
 
 /// Returns the message for a cause, naming the beneficiary of a reservation.
-fn reserved(cause: &Cause, crowd: &Crowd<'_>) -> String {
-    match (cause, &crowd.reserver) {
+fn reserved(cause: &Cause, context: &WaitContext<'_>) -> String {
+    match (cause, &context.reserver) {
         (Cause::Reserved(limit), Some(reserver)) => {
             format!("capacity in {limit} is reserved for {reserver}")
         }
@@ -242,7 +253,7 @@ pub(crate) fn timed_out(
 }
 
 /// Formats a refill period.
-fn every(period: Span) -> String {
+fn format_period(period: Span) -> String {
     match period.0 / 1000 {
         0 | 1 => "per second".to_owned(),
         60 => "per minute".to_owned(),
@@ -257,25 +268,25 @@ fn holders_in(status: &LimitState, namespace: &Name) -> Vec<String> {
         .filter(|lease| lease.namespace == *namespace)
         .filter(|lease| !lease.amount.is_rate())
         .collect();
-    let named = same.iter().take(HOLDERS_NAMED_MAX);
+    let named = same.iter().take(HOLDERS_LISTED_MAX);
     let mut names: Vec<String> = named
         .map(|lease| match lease.amount {
-            Amount::Slots(1) | Amount::Exclusive => named_as_asked_for(lease),
+            Amount::Slots(1) | Amount::Exclusive => holder_name(lease),
             Amount::Slots(slots) | Amount::Rate(slots) => {
-                format!("{} ({slots})", named_as_asked_for(lease))
+                format!("{} ({slots})", holder_name(lease))
             }
-            Amount::Shared => format!("{} (shared)", named_as_asked_for(lease)),
+            Amount::Shared => format!("{} (shared)", holder_name(lease)),
         })
         .collect();
-    if same.len() > HOLDERS_NAMED_MAX {
-        let more = same.len().saturating_sub(HOLDERS_NAMED_MAX);
+    if same.len() > HOLDERS_LISTED_MAX {
+        let more = same.len().saturating_sub(HOLDERS_LISTED_MAX);
         names.push(format!("{more} more"));
     }
     names
 }
 
 /// Returns the holder's name as `sluice why` accepts it: a bare name is a pod or claim.
-fn named_as_asked_for(lease: &Lease) -> String {
+fn holder_name(lease: &Lease) -> String {
     match lease.kind {
         HolderKind::Job => format!("job/{}", lease.name),
         HolderKind::Pod | HolderKind::Claim => lease.name.to_string(),
@@ -307,15 +318,15 @@ mod tests {
     fn the_place_in_the_queue_can_be_read_back() {
         let limit = crate::data::LimitKey::new(LimitKind::Limit, "a".into(), "gpu".into());
         for ahead in [None, Some(0), Some(12), Some(AHEAD_COUNTED_MAX)] {
-            let crowd = Crowd {
+            let context = WaitContext {
                 kind: LimitKind::Limit,
                 capacity: 3,
                 decay: None,
-                used_up: 0,
+                consumed: 0,
                 outside: None,
                 status: None,
                 taken: 0,
-                asked: 1,
+                requested: 1,
                 reserver: None,
                 ahead: ahead.map(|requests| Ahead {
                     requests,
@@ -324,7 +335,7 @@ mod tests {
                 own: ahead.filter(|it| *it > 0).map(|_| 1),
                 namespace: &"a".into(),
             };
-            let message = explain(&Cause::NoRoom(limit.clone()), &crowd);
+            let message = explain(&Cause::NoRoom(limit.clone()), &context);
             let expected = ahead.and_then(|ahead| u32::try_from(ahead).ok());
             assert_eq!(message.ahead, expected);
             let why = message.text;

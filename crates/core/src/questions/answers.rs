@@ -1,6 +1,8 @@
 //! The result types of the ledger's queries.
 
-use crate::data::{Amount, HolderKind, LimitKey, Micros, Name, Outside, RequestView, Uid, Units};
+use crate::data::{
+    Amount, ExternalUsage, HolderKind, LimitKey, Micros, Name, RequestView, Uid, Units,
+};
 use crate::messages::Cause;
 
 /// The state of a request, for tests and diagnostics.
@@ -29,7 +31,7 @@ pub struct LimitSummary {
     /// slots that await refill.
     pub in_use: i64,
     /// The reported usage outside Sluice, if any.
-    pub outside: Option<Outside>,
+    pub outside: Option<ExternalUsage>,
     /// The part of `in_use` that clients have pooled for their next acquisition or hold as a rate
     /// allotment.
     pub kept: Units,
@@ -84,7 +86,7 @@ pub struct Wait {
 
 /// Requests in one namespace that cannot start, for the same reason, until a user or operator acts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Trouble {
+pub struct BlockedRequests {
     /// The namespace of the requests.
     pub namespace: Name,
     /// The CamelCase reason.
@@ -99,7 +101,7 @@ pub struct Trouble {
     pub first: Uid,
 }
 
-impl Trouble {
+impl BlockedRequests {
     /// Creates a group from its first request, with a count of 0. Call [`Self::add`] for every
     /// request, including the first.
     pub fn of(first: &RequestView, reason: &'static str, limit: Option<LimitKey>) -> Self {

@@ -4,7 +4,7 @@
 use crate::data::{ClaimOptions, LimitKey, Micros, Name, NamespaceLabels, Now};
 use crate::limit::{Limit, Limits};
 
-use super::{KeptClaims, Newest, Queues, Vacant};
+use super::{OnlyLatestIndex, PooledClaims, Queues, ReplacementCredits};
 
 /// The limits, the queues and the current time.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,11 +16,11 @@ pub(crate) struct Context {
     pub(crate) limits: Limits,
     pub(crate) queues: Queues,
     /// Claims that clients have pooled for reuse.
-    pub(crate) kept: KeptClaims,
+    pub(crate) pooled: PooledClaims,
     /// Slots that workloads have released and that their replacement pods may take.
-    pub(crate) vacant: Vacant,
+    pub(crate) replacement_credits: ReplacementCredits,
     /// Requests that use `sluice.dev/only-latest`.
-    pub(crate) newest: Newest,
+    pub(crate) only_latest: OnlyLatestIndex,
     pub(crate) namespaces: NamespaceLabels,
     /// Options that apply to all claims.
     pub(crate) claims: ClaimOptions,

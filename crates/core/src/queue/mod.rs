@@ -33,12 +33,12 @@ mod values;
 mod why;
 
 pub(crate) use context::Context;
-pub(crate) use kept::{Choice, KeptClaims};
-pub(crate) use newest::{Came, Newest, Subject};
-pub(crate) use order::{Rank, Turn};
-pub(crate) use pass::{Outcome, Pass};
-pub(crate) use vacant::{Vacant, service_of};
-pub(crate) use values::{Blocked, KeptClaim, Lack, Place, Shape, Waits};
+pub(crate) use kept::{PooledClaims, RecallChoice};
+pub(crate) use newest::{CreationOrder, OnlyLatestIndex, OnlyLatestKey};
+pub(crate) use order::{Rank, SortKey};
+pub(crate) use pass::{Pass, PassOutcome};
+pub(crate) use vacant::{ReplacementCredits, workload_of};
+pub(crate) use values::{Blocked, PooledClaim, QueueState, RecallRequester, Shape, Shortfall};
 
 /// The ID of an interned shape.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct ShapeId(u64);
 
 /// The waiting requests of one shape.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Line {
+struct ShapeQueue {
     shape: Arc<Shape>,
     queue: BTreeSet<Rank>,
     /// The number of requests of this shape that are individually ineligible, and therefore not
@@ -55,9 +55,9 @@ struct Line {
     /// The number of requests of this shape whose grant is in progress.
     granting: usize,
     /// The limit that blocked this queue at the end of the last pass.
-    waits_for: Option<LimitKey>,
+    blocked_on: Option<LimitKey>,
     /// With fair sharing, the request that is pinned to the front of the order until it is granted.
-    kept_turn: Option<Rank>,
+    pinned: Option<Rank>,
 }
 
 /// The queues of all shapes.
@@ -65,16 +65,16 @@ struct Line {
 pub(crate) struct Queues {
     next: u64,
     ids: BTreeMap<Arc<Shape>, ShapeId>,
-    lines: BTreeMap<ShapeId, Line>,
+    by_shape: BTreeMap<ShapeId, ShapeQueue>,
     by_limit: BTreeMap<LimitKey, BTreeSet<ShapeId>>,
     /// Queues by the limit that blocks them: a limit of their shape, or the family of such a limit.
-    waiting_for: BTreeMap<LimitKey, BTreeSet<ShapeId>>,
+    by_blocking_limit: BTreeMap<LimitKey, BTreeSet<ShapeId>>,
     /// The queue that most recently became empty. It is cached because the next request often has
     /// the same shape.
-    resting: Option<ShapeId>,
+    cached_empty: Option<ShapeId>,
 }
 
-impl Line {
+impl ShapeQueue {
     fn is_empty(&self) -> bool {
         self.queue.is_empty() && self.ineligible == 0 && self.granting == 0
     }
@@ -82,46 +82,50 @@ impl Line {
 
 impl Queues {
     pub(crate) fn shape(&self, id: ShapeId) -> Option<&Arc<Shape>> {
-        self.lines.get(&id).map(|line| &line.shape)
+        self.by_shape.get(&id).map(|shape_queue| &shape_queue.shape)
     }
 
     /// Returns the number of queued requests of a shape.
     pub(crate) fn length(&self, id: ShapeId) -> usize {
-        self.lines.get(&id).map_or(0, |line| line.queue.len())
+        self.by_shape
+            .get(&id)
+            .map_or(0, |shape_queue| shape_queue.queue.len())
     }
 
     /// Returns the number of requests of a shape whose grant is in progress.
     fn granting(&self, id: ShapeId) -> usize {
-        self.lines.get(&id).map_or(0, |line| line.granting)
+        self.by_shape
+            .get(&id)
+            .map_or(0, |shape_queue| shape_queue.granting)
     }
 
     /// Returns the head of a shape's queue.
     fn head(&self, id: ShapeId) -> Option<&Rank> {
-        self.lines.get(&id)?.queue.first()
+        self.by_shape.get(&id)?.queue.first()
     }
 
     /// Pins or unpins the head of a shape's queue.
-    pub(crate) fn keep_turn(&mut self, id: ShapeId, keeps: bool) {
-        if let Some(line) = self.lines.get_mut(&id) {
-            line.kept_turn = line.queue.first().filter(|_| keeps).cloned();
+    pub(crate) fn set_pinned(&mut self, id: ShapeId, is_pinned: bool) {
+        if let Some(shape_queue) = self.by_shape.get_mut(&id) {
+            shape_queue.pinned = shape_queue.queue.first().filter(|_| is_pinned).cloned();
         }
     }
 
     /// Returns `true` if the queue named by `state` contains the request, or if `state` names no
     /// queue.
-    pub(crate) fn contains(&self, place: &Place) -> bool {
-        let Place::Queued(id, rank) = place else {
+    pub(crate) fn contains(&self, state: &QueueState) -> bool {
+        let QueueState::Queued(id, rank) = state else {
             return true;
         };
-        let line = self.lines.get(id);
-        line.is_some_and(|line| line.queue.contains(rank))
+        let shape_queue = self.by_shape.get(id);
+        shape_queue.is_some_and(|shape_queue| shape_queue.queue.contains(rank))
     }
 
     /// Iterates over the non-empty queues whose shapes include `limit`.
-    fn of_limit(&self, limit: &LimitKey) -> impl Iterator<Item = (ShapeId, &Line)> {
+    fn of_limit(&self, limit: &LimitKey) -> impl Iterator<Item = (ShapeId, &ShapeQueue)> {
         let ids = self.by_limit.get(limit).into_iter().flatten();
-        ids.filter_map(|id| Some((*id, self.lines.get(id)?)))
-            .filter(|(_, line)| !line.is_empty())
+        ids.filter_map(|id| Some((*id, self.by_shape.get(id)?)))
+            .filter(|(_, shape_queue)| !shape_queue.is_empty())
     }
 
     /// Returns `true` if any request is waiting for `limit` or being granted it.
@@ -132,36 +136,37 @@ impl Queues {
     /// Returns the number of requests that `limit` blocked at the end of the last pass. Excludes
     /// requests that include `limit` but are blocked by another one.
     pub(crate) fn waiting(&self, limit: &LimitKey) -> usize {
-        let ids = self.waiting_for.get(limit).into_iter().flatten();
+        let ids = self.by_blocking_limit.get(limit).into_iter().flatten();
         ids.fold(0, |sum, id| sum.saturating_add(self.length(*id)))
     }
 
     /// Records which limit blocks a shape's queue. Returns the limits whose waiting counts change.
-    pub(crate) fn count_for(
+    pub(crate) fn set_blocked_on(
         &mut self,
         id: ShapeId,
         limit: Option<LimitKey>,
     ) -> impl Iterator<Item = LimitKey> + use<> {
-        let line = self.lines.get_mut(&id);
-        let line = line.filter(|line| line.waits_for != limit);
-        let former = line.map(|line| std::mem::replace(&mut line.waits_for, limit.clone()));
-        let changed = former.map(|former| {
-            self.count_no_more(id, former.as_ref());
+        let shape_queue = self.by_shape.get_mut(&id);
+        let shape_queue = shape_queue.filter(|shape_queue| shape_queue.blocked_on != limit);
+        let previous = shape_queue
+            .map(|shape_queue| std::mem::replace(&mut shape_queue.blocked_on, limit.clone()));
+        let changed = previous.map(|previous| {
+            self.clear_blocked_on(id, previous.as_ref());
             if let Some(limit) = &limit {
-                let ids = self.waiting_for.entry(limit.clone()).or_default();
+                let ids = self.by_blocking_limit.entry(limit.clone()).or_default();
                 ids.insert(id);
             }
-            [former, limit]
+            [previous, limit]
         });
         changed.into_iter().flatten().flatten()
     }
 
-    fn count_no_more(&mut self, id: ShapeId, limit: Option<&LimitKey>) {
+    fn clear_blocked_on(&mut self, id: ShapeId, limit: Option<&LimitKey>) {
         let Some(limit) = limit else { return };
-        if let Some(ids) = self.waiting_for.get_mut(limit) {
+        if let Some(ids) = self.by_blocking_limit.get_mut(limit) {
             ids.remove(&id);
             if ids.is_empty() {
-                self.waiting_for.remove(limit);
+                self.by_blocking_limit.remove(limit);
             }
         }
     }
@@ -169,17 +174,17 @@ impl Queues {
     /// Iterates over the queues that have waiting requests, yielding the ID, shape, length and
     /// earliest arrival of each.
     pub(crate) fn all(&self) -> impl Iterator<Item = (ShapeId, &Shape, usize, Micros)> {
-        self.lines.iter().filter_map(|(id, line)| {
-            let since = line.queue.iter().map(|rank| rank.arrival).min()?;
-            Some((*id, &*line.shape, line.queue.len(), since))
+        self.by_shape.iter().filter_map(|(id, shape_queue)| {
+            let since = shape_queue.queue.iter().map(|rank| rank.arrival).min()?;
+            Some((*id, &*shape_queue.shape, shape_queue.queue.len(), since))
         })
     }
 
     /// Returns the ID of a shape, creating its queue if necessary.
-    pub(crate) fn open(&mut self, shape: Shape) -> ShapeId {
+    pub(crate) fn intern(&mut self, shape: Shape) -> ShapeId {
         if let Some(id) = self.ids.get(&shape) {
-            if self.resting == Some(*id) {
-                self.resting = None;
+            if self.cached_empty == Some(*id) {
+                self.cached_empty = None;
             }
             return *id;
         }
@@ -190,67 +195,82 @@ impl Queues {
             self.by_limit.entry(limit.clone()).or_default().insert(id);
         }
         self.ids.insert(Arc::clone(&shape), id);
-        self.lines.insert(
+        self.by_shape.insert(
             id,
-            Line {
+            ShapeQueue {
                 shape,
                 queue: BTreeSet::new(),
                 ineligible: 0,
                 granting: 0,
-                waits_for: None,
-                kept_turn: None,
+                blocked_on: None,
+                pinned: None,
             },
         );
         id
     }
 
     /// Adds a request in the given state.
-    pub(crate) fn enter(&mut self, place: &Place) {
-        let Some(line) = place.shape().and_then(|id| self.lines.get_mut(&id)) else {
+    pub(crate) fn enter(&mut self, state: &QueueState) {
+        let Some(shape_queue) = state.shape().and_then(|id| self.by_shape.get_mut(&id)) else {
             return;
         };
-        match place {
-            Place::Queued(_, rank) => {
-                line.queue.insert(rank.clone());
+        match state {
+            QueueState::Queued(_, rank) => {
+                shape_queue.queue.insert(rank.clone());
             }
-            Place::Ineligible(..) => line.ineligible = line.ineligible.saturating_add(1),
-            Place::Granting(_) => line.granting = line.granting.saturating_add(1),
-            Place::NotWaiting | Place::Unresolvable(_) => {}
+            QueueState::Ineligible(..) => {
+                shape_queue.ineligible = shape_queue.ineligible.saturating_add(1)
+            }
+            QueueState::Granting(_) => {
+                shape_queue.granting = shape_queue.granting.saturating_add(1)
+            }
+            QueueState::NotWaiting | QueueState::Unresolvable(_) => {}
         }
     }
 
     /// Removes a request in the given state. If its queue becomes empty, it replaces the cached
     /// empty queue.
-    pub(crate) fn leave(&mut self, place: &Place) {
-        let Some(id) = place.shape() else { return };
-        let Some(line) = self.lines.get_mut(&id) else {
+    pub(crate) fn leave(&mut self, state: &QueueState) {
+        let Some(id) = state.shape() else { return };
+        let Some(shape_queue) = self.by_shape.get_mut(&id) else {
             return;
         };
-        match place {
-            Place::Queued(_, rank) => {
-                line.queue.remove(rank);
-                if line.kept_turn.as_ref() == Some(rank) {
-                    line.kept_turn = None;
+        match state {
+            QueueState::Queued(_, rank) => {
+                shape_queue.queue.remove(rank);
+                if shape_queue.pinned.as_ref() == Some(rank) {
+                    shape_queue.pinned = None;
                 }
             }
-            Place::Ineligible(..) => line.ineligible = line.ineligible.saturating_sub(1),
-            Place::Granting(_) => line.granting = line.granting.saturating_sub(1),
-            Place::NotWaiting | Place::Unresolvable(_) => {}
+            QueueState::Ineligible(..) => {
+                shape_queue.ineligible = shape_queue.ineligible.saturating_sub(1)
+            }
+            QueueState::Granting(_) => {
+                shape_queue.granting = shape_queue.granting.saturating_sub(1)
+            }
+            QueueState::NotWaiting | QueueState::Unresolvable(_) => {}
         }
-        if line.is_empty()
-            && let Some(former) = self.resting.replace(id)
-            && former != id
+        if shape_queue.is_empty()
+            && let Some(previous) = self.cached_empty.replace(id)
+            && previous != id
         {
-            self.close_if_empty(former);
+            self.remove_if_empty(previous);
         }
     }
 
-    fn close_if_empty(&mut self, id: ShapeId) {
-        let Some(line) = self.lines.get(&id).filter(|line| line.is_empty()) else {
+    fn remove_if_empty(&mut self, id: ShapeId) {
+        let Some(shape_queue) = self
+            .by_shape
+            .get(&id)
+            .filter(|shape_queue| shape_queue.is_empty())
+        else {
             return;
         };
-        let (shape, waited_for) = (Arc::clone(&line.shape), line.waits_for.clone());
-        self.count_no_more(id, waited_for.as_ref());
+        let (shape, blocked_on) = (
+            Arc::clone(&shape_queue.shape),
+            shape_queue.blocked_on.clone(),
+        );
+        self.clear_blocked_on(id, blocked_on.as_ref());
         for limit in shape.demand.keys() {
             if let Some(shapes) = self.by_limit.get_mut(limit) {
                 shapes.remove(&id);
@@ -260,7 +280,7 @@ impl Queues {
             }
         }
         self.ids.remove(&shape);
-        self.lines.remove(&id);
+        self.by_shape.remove(&id);
     }
 
     /// Returns the shapes that a change to `limits` can affect: their connected components in the
@@ -271,11 +291,11 @@ impl Queues {
         let mut pending: Vec<&LimitKey> = Vec::new();
         let mut changed = limits.iter();
         while let Some(limit) = pending.pop().or_else(|| changed.next()) {
-            for (id, line) in self.of_limit(limit) {
-                if line.queue.is_empty() || !shapes.insert(id) {
+            for (id, shape_queue) in self.of_limit(limit) {
+                if shape_queue.queue.is_empty() || !shapes.insert(id) {
                     continue;
                 }
-                for other in line.shape.demand.keys() {
+                for other in shape_queue.shape.demand.keys() {
                     if !limits.contains(other) && seen.insert(other) {
                         pending.push(other);
                     }
@@ -297,10 +317,10 @@ mod tests {
             namespace: "ns".into(),
             ignore_missing: false,
             demand: [(limit(name), Amount::Slots(1))].into(),
-            program: None,
-            service: None,
-            is_part_of_rate: false,
-            is_for_several: false,
+            client: None,
+            workload: None,
+            is_allotment: false,
+            has_extra_copies: false,
         }
     }
 
@@ -308,25 +328,29 @@ mod tests {
     fn only_the_line_that_became_empty_last_is_kept() {
         let mut queues = Queues::default();
         for name in ["a", "b", "c", "c"] {
-            let id = queues.open(shape(name));
-            let place = Place::Granting(id);
-            queues.enter(&place);
+            let id = queues.intern(shape(name));
+            let state = QueueState::Granting(id);
+            queues.enter(&state);
             assert!(queues.is_wanted(&limit(name)));
-            queues.leave(&place);
+            queues.leave(&state);
             assert!(!queues.is_wanted(&limit(name)), "the queue is empty");
-            let kept = (queues.lines.len(), queues.ids.len(), queues.by_limit.len());
-            assert_eq!(kept, (1, 1, 1), "{name}");
+            let sizes = (
+                queues.by_shape.len(),
+                queues.ids.len(),
+                queues.by_limit.len(),
+            );
+            assert_eq!(sizes, (1, 1, 1), "{name}");
         }
         // The next request of the same shape reuses the cached queue. A queue in use is never
         // evicted.
-        let again = Place::Granting(queues.open(shape("c")));
+        let again = QueueState::Granting(queues.intern(shape("c")));
         queues.enter(&again);
         for name in ["a", "b"] {
-            let other = Place::Granting(queues.open(shape(name)));
+            let other = QueueState::Granting(queues.intern(shape(name)));
             queues.enter(&other);
             queues.leave(&other);
         }
         assert!(queues.is_wanted(&limit("c")));
-        assert_eq!(queues.lines.len(), 2);
+        assert_eq!(queues.by_shape.len(), 2);
     }
 }

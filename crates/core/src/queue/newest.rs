@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::data::{Micros, Name, Uid, Version};
 
 /// A namespace and a value of `sluice.dev/only-latest`.
-pub(crate) type Subject = (Name, Name);
+pub(crate) type OnlyLatestKey = (Name, Name);
 
 /// The position of a request in creation order, as far as it is known. Greater is newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Came {
+pub(crate) struct CreationOrder {
     /// The creation timestamp, which has a resolution of one second.
     arrival: Micros,
     /// Breaks ties within one second. `None` if the request may have been modified since its
@@ -25,19 +25,19 @@ pub(crate) struct Came {
 
 /// The newest request for each key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Newest {
-    subjects: BTreeMap<Subject, OfSubject>,
-    known: BTreeMap<Uid, Subject>,
+pub(crate) struct OnlyLatestIndex {
+    groups: BTreeMap<OnlyLatestKey, OnlyLatestGroup>,
+    keys: BTreeMap<Uid, OnlyLatestKey>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct OfSubject {
+struct OnlyLatestGroup {
     /// The creation order of the newest grantable request.
-    came: Option<Came>,
+    created: Option<CreationOrder>,
     requests: BTreeSet<Uid>,
 }
 
-impl Came {
+impl CreationOrder {
     pub(crate) fn new(arrival: Micros, version: Option<Version>) -> Self {
         Self { arrival, version }
     }
@@ -48,51 +48,51 @@ impl Came {
     }
 }
 
-impl Newest {
+impl OnlyLatestIndex {
     /// Records a request's current key, if any. `created` is set if the request is grantable. If it
     /// becomes the newest for its key, returns all other requests with that key.
-    pub(crate) fn note(
+    pub(crate) fn record(
         &mut self,
         uid: &Uid,
-        subject: Option<Subject>,
-        came: Option<Came>,
+        key: Option<OnlyLatestKey>,
+        created: Option<CreationOrder>,
     ) -> BTreeSet<Uid> {
-        if self.known.get(uid) != subject.as_ref() {
-            self.forget(uid);
+        if self.keys.get(uid) != key.as_ref() {
+            self.remove(uid);
         }
-        let Some(subject) = subject else {
+        let Some(key) = key else {
             return BTreeSet::new();
         };
-        if !self.known.contains_key(uid) {
-            self.known.insert(uid.clone(), subject.clone());
+        if !self.keys.contains_key(uid) {
+            self.keys.insert(uid.clone(), key.clone());
         }
-        let of = self.subjects.entry(subject).or_default();
-        of.requests.insert(uid.clone());
-        if came.is_none() || came <= of.came {
+        let group = self.groups.entry(key).or_default();
+        group.requests.insert(uid.clone());
+        if created.is_none() || created <= group.created {
             return BTreeSet::new();
         }
-        of.came = came;
-        let others = of.requests.iter().filter(|other| *other != uid);
+        group.created = created;
+        let others = group.requests.iter().filter(|other| *other != uid);
         others.cloned().collect()
     }
 
     /// Removes a request that no longer exists.
-    pub(crate) fn forget(&mut self, uid: &Uid) {
-        let Some(subject) = self.known.remove(uid) else {
+    pub(crate) fn remove(&mut self, uid: &Uid) {
+        let Some(key) = self.keys.remove(uid) else {
             return;
         };
-        if let Some(of) = self.subjects.get_mut(&subject) {
-            of.requests.remove(uid);
-            if of.requests.is_empty() {
-                self.subjects.remove(&subject);
+        if let Some(group) = self.groups.get_mut(&key) {
+            group.requests.remove(uid);
+            if group.requests.is_empty() {
+                self.groups.remove(&key);
             }
         }
     }
 
     /// Returns `true` if a newer request with the same key has been recorded.
-    pub(crate) fn is_outdated(&self, subject: &Subject, came: Came) -> bool {
-        let newest = self.subjects.get(subject).and_then(|of| of.came);
-        newest.is_some_and(|newest| came.is_before(newest))
+    pub(crate) fn is_superseded(&self, key: &OnlyLatestKey, created: CreationOrder) -> bool {
+        let newest = self.groups.get(key).and_then(|group| group.created);
+        newest.is_some_and(|newest| created.is_before(newest))
     }
 }
 
@@ -100,20 +100,20 @@ impl Newest {
 mod tests {
     use super::*;
 
-    fn came(second: u64, version: Option<u128>) -> Came {
-        Came::new(Micros(second * 1_000_000), version.map(Version))
+    fn created(second: u64, version: Option<u128>) -> CreationOrder {
+        CreationOrder::new(Micros(second * 1_000_000), version.map(Version))
     }
 
     #[test]
     fn within_one_second_only_creation_versions_decide_the_order() {
         for (older, newer, is_certain) in [
-            (came(1, Some(9)), came(2, Some(3)), true),
-            (came(1, None), came(2, None), true),
-            (came(1, Some(1)), came(1, Some(2)), true),
-            (came(1, None), came(1, Some(2)), false),
-            (came(1, Some(1)), came(1, None), false),
-            (came(1, Some(2)), came(1, Some(1)), false),
-            (came(1, Some(1)), came(1, Some(1)), false),
+            (created(1, Some(9)), created(2, Some(3)), true),
+            (created(1, None), created(2, None), true),
+            (created(1, Some(1)), created(1, Some(2)), true),
+            (created(1, None), created(1, Some(2)), false),
+            (created(1, Some(1)), created(1, None), false),
+            (created(1, Some(2)), created(1, Some(1)), false),
+            (created(1, Some(1)), created(1, Some(1)), false),
         ] {
             assert_eq!(older.is_before(newer), is_certain, "{older:?} {newer:?}");
         }
@@ -121,17 +121,23 @@ mod tests {
 
     #[test]
     fn a_name_is_remembered_as_long_as_any_request_goes_by_it() {
-        let (mut newest, subject) = (Newest::default(), Subject::from(("ns".into(), "x".into())));
+        let (mut newest, key) = (
+            OnlyLatestIndex::default(),
+            OnlyLatestKey::from(("ns".into(), "x".into())),
+        );
         let [old, new] = ["old", "new"].map(Uid::from);
-        let note = |newest: &mut Newest, uid: &Uid, second| {
-            newest.note(uid, Some(subject.clone()), Some(came(second, None)))
+        let record = |newest: &mut OnlyLatestIndex, uid: &Uid, second| {
+            newest.record(uid, Some(key.clone()), Some(created(second, None)))
         };
-        assert!(note(&mut newest, &old, 1).is_empty());
-        assert_eq!(note(&mut newest, &new, 2), [old.clone()].into());
-        assert!(note(&mut newest, &new, 2).is_empty(), "nothing has changed");
-        newest.forget(&new);
-        assert!(newest.is_outdated(&subject, came(1, None)));
-        newest.note(&old, None, None);
-        assert_eq!(newest, Newest::default());
+        assert!(record(&mut newest, &old, 1).is_empty());
+        assert_eq!(record(&mut newest, &new, 2), [old.clone()].into());
+        assert!(
+            record(&mut newest, &new, 2).is_empty(),
+            "nothing has changed"
+        );
+        newest.remove(&new);
+        assert!(newest.is_superseded(&key, created(1, None)));
+        newest.record(&old, None, None);
+        assert_eq!(newest, OnlyLatestIndex::default());
     }
 }

@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 
-use super::pass::takes;
-use super::{Context, Line, Shape, ShapeId};
+use super::pass::effective_demand;
+use super::{Context, Shape, ShapeId, ShapeQueue};
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{LimitKey, Micros, Name, Uid, Units, Version};
 use crate::messages::Ahead;
@@ -30,35 +30,35 @@ pub(crate) struct Rank {
 
 /// The current sort key of a request across all queues. Lower is served first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct SortKey {
     priority: Reverse<i32>,
-    standing: Standing,
+    fairness: FairnessKey,
     pub(super) rank: Rank,
 }
 
 /// Orders requests of equal priority and different shapes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Standing {
+enum FairnessKey {
     /// The request was blocked at the front of the order, and stays there until it is granted.
-    KeepsTurn,
+    Pinned,
     /// The current usage of the request's namespace and client. Lower usage is served first.
-    Has {
+    Usage {
         /// The fraction of a fair-sharing limit that the namespace holds. With several such limits,
         /// the largest fraction.
-        part: u64,
+        fraction: u64,
         /// The number of usable copies that the client has pooled. With several limits, the
         /// minimum.
-        kept: u32,
+        pooled: u32,
     },
 }
 
 /// A min-heap of queue heads, for a k-way merge of the queues.
 #[derive(Debug, Default)]
-pub(super) struct Heads(BinaryHeap<Reverse<(Turn, ShapeId)>>);
+pub(super) struct Heads(BinaryHeap<Reverse<(SortKey, ShapeId)>>);
 
 /// The additional units of a limit that each namespace would hold if the preceding requests were
 /// granted.
-struct Given<'a> {
+struct ProjectedUsage<'a> {
     limit: &'a LimitKey,
     units: BTreeMap<&'a Name, Units>,
 }
@@ -75,16 +75,22 @@ impl Rank {
     }
 }
 
-impl Turn {
+impl SortKey {
     /// Returns the sort key of a request that is not queued.
-    pub(crate) fn outside(rank: Rank) -> Self {
-        Self::new(Standing::Has { part: 0, kept: 0 }, rank)
+    pub(crate) fn unqueued(rank: Rank) -> Self {
+        Self::new(
+            FairnessKey::Usage {
+                fraction: 0,
+                pooled: 0,
+            },
+            rank,
+        )
     }
 
-    fn new(standing: Standing, rank: Rank) -> Self {
+    fn new(fairness: FairnessKey, rank: Rank) -> Self {
         Self {
             priority: rank.priority,
-            standing,
+            fairness,
             rank,
         }
     }
@@ -93,43 +99,46 @@ impl Turn {
         &self.rank.uid
     }
 
-    pub(super) fn is_kept(&self) -> bool {
-        self.standing == Standing::KeepsTurn
+    pub(super) fn is_pinned(&self) -> bool {
+        self.fairness == FairnessKey::Pinned
     }
 
     /// Returns `true` if a request with this fairness key and rank sorts before `self`.
-    fn is_after(&self, standing: Standing, rank: &Rank) -> bool {
-        (rank.priority, standing, rank) < (self.priority, self.standing, &self.rank)
+    fn is_after(&self, fairness: FairnessKey, rank: &Rank) -> bool {
+        (rank.priority, fairness, rank) < (self.priority, self.fairness, &self.rank)
     }
 }
 
 impl Heads {
-    pub(super) fn put(&mut self, turn: Turn, id: ShapeId) {
-        self.0.push(Reverse((turn, id)));
+    pub(super) fn push(&mut self, sort_key: SortKey, id: ShapeId) {
+        self.0.push(Reverse((sort_key, id)));
     }
 
     /// Pops the next request. Grants may have moved an entry back since it was pushed, so entries
     /// are lazily re-keyed with `current_key`.
-    pub(super) fn next(&mut self, now: impl Fn(ShapeId, &Rank) -> Turn) -> Option<(Turn, ShapeId)> {
-        while let Some(Reverse((turn, id))) = self.0.pop() {
-            let now = now(id, &turn.rank);
-            if now <= turn {
-                return Some((now, id));
+    pub(super) fn next(
+        &mut self,
+        current_key: impl Fn(ShapeId, &Rank) -> SortKey,
+    ) -> Option<(SortKey, ShapeId)> {
+        while let Some(Reverse((sort_key, id))) = self.0.pop() {
+            let current_key = current_key(id, &sort_key.rank);
+            if current_key <= sort_key {
+                return Some((current_key, id));
             }
-            self.put(now, id);
+            self.push(current_key, id);
         }
         None
     }
 }
 
-impl Line {
+impl ShapeQueue {
     /// Returns the fairness key of one request in this queue. The pinned request stays at the
     /// front, along with requests of equal priority that rank before it. All other requests get
     /// `others`.
-    fn standing(&self, others: Standing, rank: &Rank) -> Standing {
-        let kept = self.kept_turn.as_ref();
-        match kept.is_some_and(|kept| rank.priority == kept.priority && rank <= kept) {
-            true => Standing::KeepsTurn,
+    fn fairness(&self, others: FairnessKey, rank: &Rank) -> FairnessKey {
+        let pinned = self.pinned.as_ref();
+        match pinned.is_some_and(|pinned| rank.priority == pinned.priority && rank <= pinned) {
+            true => FairnessKey::Pinned,
             false => others,
         }
     }
@@ -137,39 +146,44 @@ impl Line {
 
 impl Context {
     /// Returns the current sort key of a queued request.
-    pub(crate) fn turn(&self, id: ShapeId, rank: &Rank) -> Turn {
-        self.turn_after(id, rank, None)
+    pub(crate) fn sort_key(&self, id: ShapeId, rank: &Rank) -> SortKey {
+        self.projected_sort_key(id, rank, None)
     }
 
-    fn turn_after(&self, id: ShapeId, rank: &Rank, given: Option<&Given<'_>>) -> Turn {
-        let Some(line) = self.queues.lines.get(&id) else {
-            return Turn::outside(rank.clone());
+    fn projected_sort_key(
+        &self,
+        id: ShapeId,
+        rank: &Rank,
+        projected: Option<&ProjectedUsage<'_>>,
+    ) -> SortKey {
+        let Some(shape_queue) = self.queues.by_shape.get(&id) else {
+            return SortKey::unqueued(rank.clone());
         };
-        let others = self.standing(&line.shape, given);
-        Turn::new(line.standing(others, rank), rank.clone())
+        let others = self.fairness(&shape_queue.shape, projected);
+        SortKey::new(shape_queue.fairness(others, rank), rank.clone())
     }
 
-    fn standing(&self, shape: &Shape, given: Option<&Given<'_>>) -> Standing {
-        let parts = takes(shape, self).filter_map(|(key, _)| {
-            let given = given.filter(|given| given.limit == key);
-            let more = given.and_then(|given| given.units.get(&shape.namespace));
+    fn fairness(&self, shape: &Shape, projected: Option<&ProjectedUsage<'_>>) -> FairnessKey {
+        let fractions = effective_demand(shape, self).filter_map(|(key, _)| {
+            let projected = projected.filter(|projected| projected.limit == key);
+            let more = projected.and_then(|projected| projected.units.get(&shape.namespace));
             let limit = self.limits.get(key)?;
-            limit.part_of(&shape.namespace, more.copied().unwrap_or(0))
+            limit.fraction_held(&shape.namespace, more.copied().unwrap_or(0))
         });
-        let kept = shape.program.as_ref().and_then(|program| {
+        let pooled = shape.client.as_ref().and_then(|program| {
             let keys = shape.demand.keys();
-            keys.map(|key| self.kept.count(key, program)).min()
+            keys.map(|key| self.pooled.count(key, program)).min()
         });
-        Standing::Has {
-            part: parts.max().unwrap_or(0),
-            kept: kept.unwrap_or(0),
+        FairnessKey::Usage {
+            fraction: fractions.max().unwrap_or(0),
+            pooled: pooled.unwrap_or(0),
         }
     }
 
     /// Returns `true` if any request queued for `limit` sorts before this key.
-    pub(super) fn has_ahead(&self, limit: &LimitKey, turn: &Turn) -> bool {
-        let mut lines = self.queues.of_limit(limit);
-        lines.any(|(_, line)| self.before(line, turn).next().is_some())
+    pub(super) fn has_ahead(&self, limit: &LimitKey, sort_key: &SortKey) -> bool {
+        let mut shape_queues = self.queues.of_limit(limit);
+        shape_queues.any(|(_, shape_queue)| self.before(shape_queue, sort_key).next().is_some())
     }
 
     /// Counts the requests queued for `limit` that are ahead of this one, up to
@@ -177,11 +191,11 @@ impl Context {
     pub(super) fn ahead(&self, limit: &LimitKey, id: ShapeId, rank: &Rank) -> Ahead {
         let shares = self.limits.get(limit).filter(|it| it.shares_fairly());
         if let (Some(shares), Some(shape)) = (shares, self.queues.shape(id)) {
-            let part = |namespace: &Name| shares.part_of(namespace, 0);
+            let part = |namespace: &Name| shares.fraction_held(namespace, 0);
             let own = part(&shape.namespace);
-            let before = self.in_turn(limit);
-            let before = before.take_while(|(turn, _)| turn.rank != *rank);
-            let count = |ahead: Ahead, (_, other): (Turn, &Shape)| Ahead {
+            let before = self.in_grant_order(limit);
+            let before = before.take_while(|(sort_key, _)| sort_key.rank != *rank);
+            let count = |ahead: Ahead, (_, other): (SortKey, &Shape)| Ahead {
                 requests: ahead.requests.saturating_add(1),
                 hold_fewer: ahead
                     .hold_fewer
@@ -191,11 +205,11 @@ impl Context {
         }
         // Without fair sharing, a grant does not reorder other requests, so each queue can be
         // counted independently.
-        let turn = self.turn(id, rank);
-        let lines = self.queues.of_limit(limit);
-        let requests = lines
-            .filter(|(_, line)| !self.never_fits(&line.shape))
-            .flat_map(|(_, line)| self.before(line, &turn));
+        let sort_key = self.sort_key(id, rank);
+        let shape_queues = self.queues.of_limit(limit);
+        let requests = shape_queues
+            .filter(|(_, shape_queue)| !self.never_fits(&shape_queue.shape))
+            .flat_map(|(_, shape_queue)| self.before(shape_queue, &sort_key));
         Ahead {
             requests: requests.take(AHEAD_COUNTED_MAX).count(),
             hold_fewer: 0,
@@ -205,43 +219,44 @@ impl Context {
     /// Iterates over the requests in one queue that sort before this key.
     fn before<'a>(
         &self,
-        line: &'a Line,
-        turn: &'a Turn,
+        shape_queue: &'a ShapeQueue,
+        sort_key: &'a SortKey,
     ) -> impl Iterator<Item = &'a Rank> + use<'a> {
-        let others = self.standing(&line.shape, None);
-        let ranks = line.queue.iter();
-        ranks.take_while(move |rank| turn.is_after(line.standing(others, rank), rank))
+        let others = self.fairness(&shape_queue.shape, None);
+        let ranks = shape_queue.queue.iter();
+        ranks.take_while(move |rank| sort_key.is_after(shape_queue.fairness(others, rank), rank))
     }
 
     /// Iterates over the grantable requests queued for `limit`, in the order in which they would be
     /// granted as capacity became available.
-    pub(crate) fn in_turn<'a>(
+    pub(crate) fn in_grant_order<'a>(
         &'a self,
         limit: &'a LimitKey,
-    ) -> impl Iterator<Item = (Turn, &'a Shape)> + 'a {
-        let mut given = Given {
+    ) -> impl Iterator<Item = (SortKey, &'a Shape)> + 'a {
+        let mut projected = ProjectedUsage {
             limit,
             units: BTreeMap::new(),
         };
         let mut heads = Heads::default();
-        for (id, line) in self.queues.of_limit(limit) {
-            let first = line.queue.first();
-            if let Some(first) = first.filter(|_| !self.never_fits(&line.shape)) {
-                heads.put(self.turn(id, first), id);
+        for (id, shape_queue) in self.queues.of_limit(limit) {
+            let first = shape_queue.queue.first();
+            if let Some(first) = first.filter(|_| !self.never_fits(&shape_queue.shape)) {
+                heads.push(self.sort_key(id, first), id);
             }
         }
         std::iter::from_fn(move || {
-            let (turn, id) = heads.next(|id, rank| self.turn_after(id, rank, Some(&given)))?;
-            let line = self.queues.lines.get(&id)?;
-            let shape = &*line.shape;
-            let takes = shape.demand.get(limit).map_or(0, |amount| amount.held());
-            let units = given.units.entry(&shape.namespace).or_default();
-            *units = units.saturating_add(takes);
-            let behind = (Bound::Excluded(&turn.rank), Bound::Unbounded);
-            if let Some(next) = line.queue.range::<Rank, _>(behind).next() {
-                heads.put(self.turn_after(id, next, Some(&given)), id);
+            let (sort_key, id) =
+                heads.next(|id, rank| self.projected_sort_key(id, rank, Some(&projected)))?;
+            let shape_queue = self.queues.by_shape.get(&id)?;
+            let shape = &*shape_queue.shape;
+            let held = shape.demand.get(limit).map_or(0, |amount| amount.held());
+            let units = projected.units.entry(&shape.namespace).or_default();
+            *units = units.saturating_add(held);
+            let behind = (Bound::Excluded(&sort_key.rank), Bound::Unbounded);
+            if let Some(next) = shape_queue.queue.range::<Rank, _>(behind).next() {
+                heads.push(self.projected_sort_key(id, next, Some(&projected)), id);
             }
-            Some((turn, shape))
+            Some((sort_key, shape))
         })
     }
 }

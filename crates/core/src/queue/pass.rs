@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::Heads;
-use super::{Blocked, Context, Lack, Rank, Shape, ShapeId, Turn};
+use super::{Blocked, Context, Rank, Shape, ShapeId, Shortfall, SortKey};
 use crate::data::bounds::{LOCK_RESERVE_AFTER, RESERVE_IN_VAIN_MAX};
 use crate::data::{Amount, LimitKey, LimitKind, Name, Order, Sharing, Span, Tick, Uid, Units};
 use crate::limit::Limit;
@@ -20,12 +20,12 @@ use crate::limit::Limit;
 /// The remaining capacity of a limit or of a namespace's share. A grant takes both units and one
 /// lease entry in the limit's status.
 #[derive(Clone, Copy, Debug)]
-struct Left {
+struct Remaining {
     units: Units,
     leases: usize,
 }
 
-impl Left {
+impl Remaining {
     const ALL: Self = Self {
         units: Units::MAX,
         leases: usize::MAX,
@@ -47,7 +47,7 @@ impl Left {
         }
     }
 
-    fn holds(self, taken: Self) -> bool {
+    fn covers(self, taken: Self) -> bool {
         self.units >= taken.units && self.leases >= taken.leases
     }
 
@@ -66,25 +66,25 @@ pub(crate) struct Pass {
     /// The queue whose head was just granted.
     granted: Option<ShapeId>,
     /// The unreserved capacity of each limit.
-    room: BTreeMap<LimitKey, Left>,
+    capacity: BTreeMap<LimitKey, Remaining>,
     /// The unreserved capacity of each namespace's share of each limit.
-    shares: BTreeMap<Name, BTreeMap<LimitKey, Left>>,
+    shares: BTreeMap<Name, BTreeMap<LimitKey, Remaining>>,
     /// Limits in which a blocked request has reserved capacity.
     reserved: BTreeSet<LimitKey>,
     /// Fair-sharing limits for which this pass has already visited a blocked request.
     blocked: BTreeSet<LimitKey>,
     /// The time at which each limit needs another pass, because its first blocked request will fit
     /// after a refill, or a reservation will expire.
-    wakes: BTreeMap<LimitKey, Tick>,
+    wakeups: BTreeMap<LimitKey, Tick>,
 }
 
 /// The outcome of a pass for one request.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum PassOutcome {
     /// The request can be granted.
-    Goes(Uid, ShapeId),
+    Grantable(Uid, ShapeId),
     /// The request covers several copies and cannot be granted. A single copy may fit.
-    TooMany(Uid),
+    TooManyCopies(Uid),
     /// The request is blocked by insufficient capacity, and may have reserved some.
     Blocked(Blocked),
 }
@@ -101,67 +101,77 @@ impl Pass {
 
     fn push_head(&mut self, id: ShapeId, context: &Context) {
         if let Some(head) = context.queues.head(id) {
-            self.heads.put(context.turn(id, head), id);
+            self.heads.push(context.sort_key(id, head), id);
         }
     }
 
     /// Returns the outcome for the next request in grant order. If it is grantable, the caller must
     /// dequeue it before calling this again.
-    pub(crate) fn next(&mut self, context: &Context) -> Option<Outcome> {
+    pub(crate) fn next(&mut self, context: &Context) -> Option<PassOutcome> {
         if let Some(id) = self.granted.take() {
             self.push_head(id, context);
         }
-        let now = |id, rank: &Rank| context.turn(id, rank);
-        while let Some((turn, id)) = self.heads.next(now) {
+        let now = |id, rank: &Rank| context.sort_key(id, rank);
+        while let Some((sort_key, id)) = self.heads.next(now) {
             let Some(shape) = context.queues.shape(id).cloned() else {
                 continue;
             };
-            let is_hopeless = context.obstacle(&shape, None).is_some();
-            if is_hopeless && !shape.is_for_several {
+            let has_obstacle = context.obstacle(&shape, None).is_some();
+            if has_obstacle && !shape.has_extra_copies {
                 continue;
             }
-            let lacking = self.lacking(&shape, context);
-            let replaces = !is_hopeless && may_replace(id, &shape, &turn, &lacking, context);
-            if is_hopeless || !lacking.is_empty() && !replaces {
-                let keeps_turn = self.keep_for(&shape, &turn, &lacking, context);
-                if shape.is_for_several {
-                    return Some(Outcome::TooMany(turn.rank.uid));
+            let shortfalls = self.shortfalls(&shape, context);
+            let replaces =
+                !has_obstacle && may_replace(id, &shape, &sort_key, &shortfalls, context);
+            if has_obstacle || !shortfalls.is_empty() && !replaces {
+                let is_pinned = self.on_blocked(&shape, &sort_key, &shortfalls, context);
+                if shape.has_extra_copies {
+                    return Some(PassOutcome::TooManyCopies(sort_key.rank.uid));
                 }
-                return Some(Outcome::Blocked(Blocked {
-                    uid: turn.rank.uid,
+                return Some(PassOutcome::Blocked(Blocked {
+                    uid: sort_key.rank.uid,
                     shape: id,
-                    lacking,
-                    keeps_turn,
+                    shortfalls,
+                    is_pinned,
                 }));
             }
-            for (key, amount) in takes(&shape, context) {
-                self.take(&shape.namespace, key, amount, Left::of(amount), context);
+            for (key, amount) in effective_demand(&shape, context) {
+                self.take(
+                    &shape.namespace,
+                    key,
+                    amount,
+                    Remaining::of(amount),
+                    context,
+                );
             }
             self.granted = Some(id);
-            return Some(Outcome::Goes(turn.rank.uid, id));
+            return Some(PassOutcome::Grantable(sort_key.rank.uid, id));
         }
         None
     }
 
     /// Returns the time at which each limit needs another pass because of a refill or an expiring
     /// reservation.
-    pub(crate) fn wakes(self) -> BTreeMap<LimitKey, Tick> {
-        self.wakes
+    pub(crate) fn wakeups(self) -> BTreeMap<LimitKey, Tick> {
+        self.wakeups
     }
 
-    fn left(&self, key: &LimitKey, context: &Context) -> Left {
+    fn remaining(&self, key: &LimitKey, context: &Context) -> Remaining {
         let limit = context.limits.get(key);
-        self.room.get(key).copied().unwrap_or_else(|| Left {
-            units: limit.map_or(0, |limit| limit.free(context.now.tick)),
-            leases: limit.map_or(0, Limit::lease_room),
-        })
+        self.capacity
+            .get(key)
+            .copied()
+            .unwrap_or_else(|| Remaining {
+                units: limit.map_or(0, |limit| limit.free(context.now.tick)),
+                leases: limit.map_or(0, Limit::lease_capacity_left),
+            })
     }
 
     /// Returns the remaining capacity of a namespace's share of a limit.
-    fn share_left(&self, namespace: &Name, key: &LimitKey, context: &Context) -> Left {
+    fn share_remaining(&self, namespace: &Name, key: &LimitKey, context: &Context) -> Remaining {
         let known = self.shares.get(namespace).and_then(|of| of.get(key));
         let limit = context.limits.get(key);
-        known.copied().unwrap_or_else(|| Left {
+        known.copied().unwrap_or_else(|| Remaining {
             units: limit.map_or(Units::MAX, |limit| limit.share_left(namespace)),
             leases: usize::MAX,
         })
@@ -173,75 +183,83 @@ impl Pass {
         namespace: &Name,
         key: &LimitKey,
         amount: Amount,
-        taken: Left,
+        taken: Remaining,
         context: &Context,
     ) {
-        let left = self.left(key, context).without(taken);
-        self.room.insert(key.clone(), left);
+        let remaining = self.remaining(key, context).without(taken);
+        self.capacity.insert(key.clone(), remaining);
         let is_bounded = |limit: &Limit| {
             let spec = limit.spec();
             spec.is_some_and(|spec| spec.namespace_max.is_some())
         };
         if context.limits.get(key).is_some_and(is_bounded) {
-            self.take_share(namespace, key, Left::of_share(amount), context);
+            self.take_share(namespace, key, Remaining::of_share(amount), context);
         }
     }
 
-    fn take_share(&mut self, namespace: &Name, key: &LimitKey, taken: Left, context: &Context) {
-        let left = self.share_left(namespace, key, context).without(taken);
+    fn take_share(
+        &mut self,
+        namespace: &Name,
+        key: &LimitKey,
+        taken: Remaining,
+        context: &Context,
+    ) {
+        let remaining = self.share_remaining(namespace, key, context).without(taken);
         let shares = self.shares.entry(namespace.clone()).or_default();
-        shares.insert(key.clone(), left);
+        shares.insert(key.clone(), remaining);
     }
 
     /// Returns the limits that have insufficient capacity for this shape, overall or within its
     /// namespace's share.
-    fn lacking(&self, shape: &Shape, context: &Context) -> Vec<Lack> {
-        let lack = |(key, amount): (&LimitKey, Amount)| {
-            let share = self.share_left(&shape.namespace, key, context);
-            let of_share = !share.holds(Left::of_share(amount));
-            let lacks = of_share || !self.left(key, context).holds(Left::of(amount));
-            lacks.then(|| Lack {
+    fn shortfalls(&self, shape: &Shape, context: &Context) -> Vec<Shortfall> {
+        let shortfall = |(key, amount): (&LimitKey, Amount)| {
+            let share = self.share_remaining(&shape.namespace, key, context);
+            let of_share = !share.covers(Remaining::of_share(amount));
+            let is_short = of_share || !self.remaining(key, context).covers(Remaining::of(amount));
+            is_short.then(|| Shortfall {
                 limit: key.clone(),
                 of_share,
             })
         };
-        takes(shape, context).filter_map(lack).collect()
+        effective_demand(shape, context)
+            .filter_map(shortfall)
+            .collect()
     }
 
     /// Reserves capacity for a blocked request and schedules wakeups for it. Returns `true` if the
     /// request is pinned.
-    fn keep_for(
+    fn on_blocked(
         &mut self,
         shape: &Shape,
-        turn: &Turn,
-        lacking: &[Lack],
+        sort_key: &SortKey,
+        shortfalls: &[Shortfall],
         context: &Context,
     ) -> bool {
-        let lefts = self.note_wakes(shape, lacking, context);
-        let keeps_turn = self.reserve(shape, turn, lacking, context);
+        let remaining_before = self.schedule_wakeups(shape, shortfalls, context);
+        let is_pinned = self.reserve(shape, sort_key, shortfalls, context);
         // Later requests for this limit need no separate wakeup, because the wakeup for the
         // reserving request triggers a pass.
-        for (key, before) in lefts {
-            if self.left(&key, context).units < before {
+        for (key, before) in remaining_before {
+            if self.remaining(&key, context).units < before {
                 self.reserved.insert(key);
             }
         }
-        keeps_turn
+        is_pinned
     }
 
     /// Schedules a wakeup for when enough slots will have refilled for a blocked request. Returns
     /// the affected limits with the remaining units of each.
-    fn note_wakes(
+    fn schedule_wakeups(
         &mut self,
         shape: &Shape,
-        lacking: &[Lack],
+        shortfalls: &[Shortfall],
         context: &Context,
     ) -> Vec<(LimitKey, Units)> {
         let now = context.now.tick;
-        let mut lefts = Vec::new();
-        let by_time = lacking.iter().filter(|lack| !lack.of_share);
-        let by_time = by_time.map(|lack| &lack.limit);
-        for key in by_time.filter(|key| !self.reserved.contains(*key)) {
+        let mut remaining_before = Vec::new();
+        let refillable = shortfalls.iter().filter(|shortfall| !shortfall.of_share);
+        let refillable = refillable.map(|shortfall| &shortfall.limit);
+        for key in refillable.filter(|key| !self.reserved.contains(*key)) {
             let (Some(limit), Some(amount)) = (context.limits.get(key), shape.demand.get(key))
             else {
                 continue;
@@ -249,16 +267,16 @@ impl Pass {
             if limit.decay().is_none() {
                 continue;
             }
-            let left = self.left(key, context).units;
-            lefts.push((key.clone(), left));
-            let gone = limit.free(now).saturating_sub(left);
-            let at = limit.free_at(amount.units().saturating_add(gone));
+            let remaining = self.remaining(key, context).units;
+            remaining_before.push((key.clone(), remaining));
+            let committed = limit.free(now).saturating_sub(remaining);
+            let at = limit.free_at(amount.units().saturating_add(committed));
             if let Some(at) = at.filter(|at| *at > now) {
-                let soonest = self.wakes.entry(key.clone()).or_insert(at);
+                let soonest = self.wakeups.entry(key.clone()).or_insert(at);
                 *soonest = at.min(*soonest);
             }
         }
-        lefts
+        remaining_before
     }
 
     /// Reserves capacity for a blocked request, so that later requests cannot take it.
@@ -273,29 +291,35 @@ impl Pass {
     /// Returns `true` if the request is pinned. With fair sharing, every grant changes the order,
     /// so small requests could starve a large one from the same namespace. A request is therefore
     /// pinned to the front once it is first and the free slots are insufficient for it.
-    fn reserve(&mut self, shape: &Shape, turn: &Turn, lacking: &[Lack], context: &Context) -> bool {
+    fn reserve(
+        &mut self,
+        shape: &Shape,
+        sort_key: &SortKey,
+        shortfalls: &[Shortfall],
+        context: &Context,
+    ) -> bool {
         let now = context.now;
-        let waited = now.server.since(turn.rank.arrival);
-        let within_share = lacking.iter().any(|lack| lack.of_share);
-        let mut keeps_turn = false;
-        for (key, amount) in takes(shape, context) {
+        let waited = now.server.since(sort_key.rank.arrival);
+        let within_share = shortfalls.iter().any(|shortfall| shortfall.of_share);
+        let mut is_pinned = false;
+        for (key, amount) in effective_demand(shape, context) {
             let Some(spec) = context.limits.get(key).and_then(Limit::spec) else {
                 continue;
             };
-            let waits_here = lacking.iter().any(|lack| lack.limit == *key);
+            let is_blocked_here = shortfalls.iter().any(|shortfall| shortfall.limit == *key);
             // `delay` is how long the request waits before it reserves. `reservation` is the
             // amount, where `None` means all free units.
-            let (from, keeps) = match (spec.order, key.kind) {
+            let (delay, reservation) = match (spec.order, key.kind) {
                 (Order::Strict, _) => (Span(0), None),
                 (Order::Backfill { .. }, LimitKind::Lock)
-                    if waits_here && amount == Amount::Exclusive =>
+                    if is_blocked_here && amount == Amount::Exclusive =>
                 {
                     (Span(0), None)
                 }
                 (Order::Backfill { .. }, LimitKind::Lock) => (LOCK_RESERVE_AFTER, Some(amount)),
                 // The refill will soon cover the request, unless smaller requests consume it first.
                 (Order::Backfill { .. }, LimitKind::Limit)
-                    if waits_here && spec.decay.is_some() =>
+                    if is_blocked_here && spec.decay.is_some() =>
                 {
                     (Span(0), Some(amount))
                 }
@@ -303,37 +327,37 @@ impl Pass {
                     (reserve_after, Some(amount))
                 }
             };
-            let in_vain =
-                spec.order != Order::Strict && lacking.iter().any(|lack| lack.limit != *key);
-            let until = from.plus(RESERVE_IN_VAIN_MAX);
-            if in_vain && waited < until {
+            let is_blocked_elsewhere = spec.order != Order::Strict
+                && shortfalls.iter().any(|shortfall| shortfall.limit != *key);
+            let until = delay.plus(RESERVE_IN_VAIN_MAX);
+            if is_blocked_elsewhere && waited < until {
                 let at = now.tick.after(until.minus(waited));
-                let soonest = self.wakes.entry(key.clone()).or_insert(at);
+                let soonest = self.wakeups.entry(key.clone()).or_insert(at);
                 *soonest = at.min(*soonest);
             }
-            if in_vain && waited >= until {
+            if is_blocked_elsewhere && waited >= until {
                 continue;
             }
             let is_fair = spec.sharing == Sharing::Fair && !within_share;
             let is_first = is_fair && self.blocked.insert(key.clone());
-            if waited < from {
+            if waited < delay {
                 continue;
             }
-            let has_some = self.left(key, context).units > 0;
-            keeps_turn |= is_first && has_some || is_fair && turn.is_kept();
+            let has_some = self.remaining(key, context).units > 0;
+            is_pinned |= is_first && has_some || is_fair && sort_key.is_pinned();
             let namespace = &shape.namespace;
-            match keeps {
+            match reservation {
                 Some(amount) if within_share => {
-                    self.take_share(namespace, key, Left::of_share(amount), context);
+                    self.take_share(namespace, key, Remaining::of_share(amount), context);
                 }
                 None if within_share => {
-                    self.take_share(namespace, key, Left::ALL, context);
+                    self.take_share(namespace, key, Remaining::ALL, context);
                 }
-                Some(amount) => self.take(namespace, key, amount, Left::of(amount), context),
-                None => self.take(namespace, key, amount, Left::ALL, context),
+                Some(amount) => self.take(namespace, key, amount, Remaining::of(amount), context),
+                None => self.take(namespace, key, amount, Remaining::ALL, context),
             }
         }
-        keeps_turn
+        is_pinned
     }
 }
 
@@ -342,32 +366,33 @@ impl Pass {
 fn may_replace(
     id: ShapeId,
     shape: &Shape,
-    turn: &Turn,
-    lacking: &[Lack],
+    sort_key: &SortKey,
+    shortfalls: &[Shortfall],
     context: &Context,
 ) -> bool {
-    let Some(service) = &shape.service else {
+    let Some(workload) = &shape.workload else {
         return false;
     };
     let (now, namespace) = (context.now.tick, &shape.namespace);
     let granting = Units::try_from(context.queues.granting(id)).unwrap_or(Units::MAX);
-    lacking.iter().all(|Lack { limit: key, .. }| {
+    shortfalls.iter().all(|Shortfall { limit: key, .. }| {
         let (Some(limit), Some(amount)) = (context.limits.get(key), shape.demand.get(key)) else {
             return false;
         };
-        let (units, vacant) = (amount.units(), &context.vacant);
+        let (units, credits) = (amount.units(), &context.replacement_credits);
         // Grants in progress for this workload have not been deducted from its credit yet.
         let others = granting.saturating_mul(units);
         limit.free(now) >= units
-            && limit.lease_room() > 0
+            && limit.lease_capacity_left() > 0
             && limit.share_left(namespace) >= amount.held()
-            && vacant.left(key, namespace, service, turn, now) >= others.saturating_add(units)
+            && credits.balance(key, namespace, workload, sort_key, now)
+                >= others.saturating_add(units)
     })
 }
 
 /// Iterates over the limits of a shape that must have capacity, with their amounts. Skips missing
 /// and disabled limits.
-pub(super) fn takes<'a>(
+pub(super) fn effective_demand<'a>(
     shape: &'a Shape,
     context: &'a Context,
 ) -> impl Iterator<Item = (&'a LimitKey, Amount)> {

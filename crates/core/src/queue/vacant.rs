@@ -15,44 +15,44 @@ use std::collections::BTreeMap;
 use crate::data::bounds::REPLACED_WITHIN;
 use crate::data::{LimitKey, Name, Now, RequestView, Tick, Units};
 
-use super::Turn;
+use super::SortKey;
 
 /// The label on ReplicaSet pods that contains the template hash, which is also part of the pod
 /// name.
 const TEMPLATE_HASH: &str = "pod-template-hash";
 /// The label on StatefulSet pods.
-const POD_OF_SET: &str = "statefulset.kubernetes.io/pod-name";
+const STATEFUL_SET_POD: &str = "statefulset.kubernetes.io/pod-name";
 /// The label on StatefulSet and DaemonSet pods.
 const REVISION: &str = "controller-revision-hash";
 /// The length of the random suffix of a generated name.
-const RANDOM_LETTERS: usize = 5;
+const RANDOM_SUFFIX_LEN: usize = 5;
 
 /// The units that each workload has recently released.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Vacant {
+pub(crate) struct ReplacementCredits {
     units: BTreeMap<(LimitKey, Name, Name), (Units, Tick)>,
     /// The time of the next sweep for expired entries.
-    swept_at: Tick,
+    next_sweep_at: Tick,
     /// The time at which this process became the leader.
-    leads_since: Now,
+    leader_since: Now,
 }
 
-impl Vacant {
+impl ReplacementCredits {
     /// Records the start of a leadership term. Credit from before the term is unknown.
-    pub(crate) fn begin(&mut self, now: Now) {
-        self.leads_since = now;
+    pub(crate) fn on_term_start(&mut self, now: Now) {
+        self.leader_since = now;
     }
 
     /// Credits a pod's workload with the units that the pod released.
-    pub(crate) fn leave(&mut self, limit: &LimitKey, pod: &RequestView, units: Units, now: Tick) {
-        let Some(service) = service_of(pod) else {
+    pub(crate) fn credit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units, now: Tick) {
+        let Some(workload) = workload_of(pod) else {
             return;
         };
-        if self.swept_at <= now {
-            self.swept_at = now.after(REPLACED_WITHIN);
+        if self.next_sweep_at <= now {
+            self.next_sweep_at = now.after(REPLACED_WITHIN);
             self.units.retain(|_, (_, until)| *until > now);
         }
-        let key = (limit.clone(), pod.namespace.clone(), service);
+        let key = (limit.clone(), pod.namespace.clone(), workload);
         let (sum, until) = self.units.entry(key).or_insert((0, now));
         if *until <= now {
             *sum = 0;
@@ -62,11 +62,11 @@ impl Vacant {
     }
 
     /// Deducts the units granted to a pod from its workload's credit.
-    pub(crate) fn fill(&mut self, limit: &LimitKey, pod: &RequestView, units: Units) {
-        let Some(service) = service_of(pod) else {
+    pub(crate) fn debit(&mut self, limit: &LimitKey, pod: &RequestView, units: Units) {
+        let Some(workload) = workload_of(pod) else {
             return;
         };
-        let key = (limit.clone(), pod.namespace.clone(), service);
+        let key = (limit.clone(), pod.namespace.clone(), workload);
         if let Some((sum, _)) = self.units.get_mut(&key) {
             *sum = sum.saturating_sub(units);
             if *sum == 0 {
@@ -76,19 +76,20 @@ impl Vacant {
     }
 
     /// Returns the units of a limit for which a workload's next pods may bypass reservations.
-    pub(super) fn left(
+    pub(super) fn balance(
         &self,
         limit: &LimitKey,
         namespace: &Name,
-        service: &Name,
-        turn: &Turn,
+        workload: &Name,
+        sort_key: &SortKey,
         now: Tick,
     ) -> Units {
-        let began = self.leads_since;
-        if turn.rank.arrival < began.server && now < began.tick.after(REPLACED_WITHIN) {
+        let term_start = self.leader_since;
+        if sort_key.rank.arrival < term_start.server && now < term_start.tick.after(REPLACED_WITHIN)
+        {
             return Units::MAX;
         }
-        let key = (limit.clone(), namespace.clone(), service.clone());
+        let key = (limit.clone(), namespace.clone(), workload.clone());
         let known = self.units.get(&key).filter(|(_, until)| *until > now);
         known.map_or(0, |(units, _)| *units)
     }
@@ -96,13 +97,13 @@ impl Vacant {
 
 /// Infers the name of a pod's Deployment, StatefulSet or DaemonSet from the pod's labels and name.
 /// Returns `None` for other pods.
-pub(crate) fn service_of(pod: &RequestView) -> Option<Name> {
+pub(crate) fn workload_of(pod: &RequestView) -> Option<Name> {
     let name = pod.name.as_str();
     let label = |key: &str| pod.labels.get(key).map(Name::as_str);
-    if label(POD_OF_SET).is_some() {
+    if label(STATEFUL_SET_POD).is_some() {
         return name.rsplit_once('-').map(|(set, _)| set.into());
     }
-    let generated = name.len().checked_sub(RANDOM_LETTERS);
+    let generated = name.len().checked_sub(RANDOM_SUFFIX_LEN);
     let generated = generated.and_then(|length| name.get(..length))?;
     let Some(hash) = label(TEMPLATE_HASH) else {
         return label(REVISION).map(|_| generated.trim_end_matches('-').into());
@@ -127,7 +128,7 @@ mod tests {
     #[test]
     fn a_pod_belongs_to_the_workload_that_replaces_it() {
         let long = "n".repeat(55);
-        for (name, labels, service) in [
+        for (name, labels, workload) in [
             (
                 "web-696b8d9f59-bbkzf",
                 vec![(TEMPLATE_HASH, "696b8d9f59")],
@@ -145,7 +146,7 @@ mod tests {
             ),
             (
                 "kafka-12",
-                vec![(POD_OF_SET, "kafka-12"), (REVISION, "x")],
+                vec![(STATEFUL_SET_POD, "kafka-12"), (REVISION, "x")],
                 Some("kafka"),
             ),
             ("agent-x7k2p", vec![(REVISION, "x")], Some("agent")),
@@ -163,7 +164,7 @@ mod tests {
                     .map(|(key, value)| (key.into(), value.into()))
                     .collect(),
             );
-            assert_eq!(service_of(&view), service.map(Name::from), "{name}");
+            assert_eq!(workload_of(&view), workload.map(Name::from), "{name}");
         }
     }
 }

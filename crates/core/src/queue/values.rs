@@ -14,27 +14,27 @@ pub(crate) struct Shape {
     pub(crate) demand: BTreeMap<LimitKey, Amount>,
     /// The requesting client, if it reuses claims. The slots that it has already pooled affect the
     /// grant order.
-    pub(crate) program: Option<Name>,
+    pub(crate) client: Option<Name>,
     /// The Deployment, StatefulSet or DaemonSet that owns the pod. Its replacement pods may bypass
     /// reservations.
-    pub(crate) service: Option<Name>,
+    pub(crate) workload: Option<Name>,
     /// Whether the request is for a rate allotment: the client holds the slots and refills them
     /// locally.
-    pub(crate) is_part_of_rate: bool,
+    pub(crate) is_allotment: bool,
     /// Whether the request covers several copies, although one would be enough.
-    pub(crate) is_for_several: bool,
+    pub(crate) has_extra_copies: bool,
 }
 
 impl Shape {
     /// Returns `true` if taking `amount` requires a limit with decay.
     pub(crate) fn is_for_rate(&self, amount: Amount) -> bool {
-        self.is_part_of_rate || amount.is_rate()
+        self.is_allotment || amount.is_rate()
     }
 }
 
 /// The state of a request with respect to the queues.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Place {
+pub(crate) enum QueueState {
     /// The request is not waiting.
     NotWaiting,
     /// The request is in its shape's queue.
@@ -47,7 +47,7 @@ pub(crate) enum Place {
     Unresolvable(Cause),
 }
 
-impl Place {
+impl QueueState {
     pub(crate) fn shape(&self) -> Option<ShapeId> {
         match self {
             Self::Queued(id, _) | Self::Ineligible(id, _) | Self::Granting(id) => Some(*id),
@@ -62,15 +62,15 @@ pub(crate) struct Blocked {
     pub(crate) uid: Uid,
     pub(crate) shape: ShapeId,
     /// The limits that block the request.
-    pub(crate) lacking: Vec<Lack>,
+    pub(crate) shortfalls: Vec<Shortfall>,
     /// Whether the request stays at the front until it is granted, regardless of other grants to
     /// its namespace.
-    pub(crate) keeps_turn: bool,
+    pub(crate) is_pinned: bool,
 }
 
 /// A limit that has insufficient capacity for a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Lack {
+pub(crate) struct Shortfall {
     pub(crate) limit: LimitKey,
     /// Whether the request exceeds its namespace's share, so that slots from other namespaces would
     /// not help.
@@ -79,12 +79,12 @@ pub(crate) struct Lack {
 
 /// A claim that a client reuses, as counted by one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct KeptClaim {
-    pub(crate) program: Name,
+pub(crate) struct PooledClaim {
+    pub(crate) client: Name,
     pub(crate) namespace: Name,
     pub(crate) priority: i32,
     /// The units held by one copy.
-    pub(crate) each: Units,
+    pub(crate) units_per_copy: Units,
     /// The number of acquisitions that may use the claim concurrently.
     pub(crate) copies: u32,
     /// The number of copies that the client may retain after a recall.
@@ -92,15 +92,15 @@ pub(crate) struct KeptClaim {
     /// When the claim was first pooled.
     pub(crate) since: Tick,
     /// When the claim was last recalled.
-    pub(crate) asked: Tick,
+    pub(crate) recalled_at: Tick,
     /// Whether the claim has been released and its lease is being removed.
-    pub(crate) is_leaving: bool,
+    pub(crate) is_releasing: bool,
 }
 
-impl KeptClaim {
+impl PooledClaim {
     /// Returns the number of copies available to new acquisitions, excluding recalled copies.
     pub(crate) fn usable(&self) -> u32 {
-        match self.is_leaving {
+        match self.is_releasing {
             true => 0,
             false => self.copies.min(self.allowed),
         }
@@ -108,15 +108,15 @@ impl KeptClaim {
 
     /// Returns the units held by `copies` copies.
     pub(crate) fn units(&self, copies: u32) -> Units {
-        self.each.saturating_mul(Units::from(copies))
+        self.units_per_copy.saturating_mul(Units::from(copies))
     }
 }
 
 /// A waiting request on whose behalf pooled slots are recalled.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Waits<'a> {
+pub(crate) struct RecallRequester<'a> {
     /// The request's client, if it also reuses claims.
-    pub(crate) program: Option<&'a Name>,
+    pub(crate) client: Option<&'a Name>,
     /// The request's priority, if a higher-priority request is waiting for the same limit. In that
     /// case it recalls no claim of higher priority. Otherwise it may recall any claim, because the
     /// claim may be idle.

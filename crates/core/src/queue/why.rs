@@ -3,12 +3,12 @@
 //! This module is read-only. An obstacle is any cause other than insufficient capacity. A request
 //! with an obstacle reserves nothing and blocks no other request.
 
-use super::pass::takes;
-use super::{Context, Place, Shape, ShapeId};
+use super::pass::effective_demand;
+use super::{Context, QueueState, Shape, ShapeId};
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, is_misspelt};
 use crate::limit::Limit;
 use crate::messages::{
-    Cause, Crowd, WaitMessage, explain, in_namespace, misspelt, other_kind, too_large,
+    Cause, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -39,8 +39,8 @@ impl Context {
     }
 
     fn absence_obstacle(&self, shape: &Shape, key: &LimitKey) -> Option<Cause> {
-        if let Some((family, worker)) = self.limits.family_above(key) {
-            return Some(self.limits.why_no_worker(&family, &worker, key));
+        if let Some((family, worker)) = self.limits.parent_family(key) {
+            return Some(self.limits.missing_worker_cause(&family, &worker, key));
         }
         (!shape.ignore_missing).then(|| Cause::NotFound(key.clone()))
     }
@@ -86,55 +86,55 @@ impl Context {
     pub(crate) fn without_decay(&self, shape: &Shape) -> Option<Cause> {
         let demand = shape.demand.iter();
         let mut rates = demand.filter(|(_, amount)| shape.is_for_rate(**amount));
-        let lacks = rates.find_map(|(key, _)| {
+        let limit_without_decay = rates.find_map(|(key, _)| {
             let key = match self.limits.existing(key) {
                 Some(_) => key.clone(),
-                None => self.limits.family_above(key)?.0,
+                None => self.limits.parent_family(key)?.0,
             };
             let spec = self.limits.get(&key)?.spec()?;
             (spec.decay.is_none() && spec.mode != Mode::Disabled).then_some(key)
         });
-        lacks.map(Cause::NoDecay)
+        limit_without_decay.map(Cause::NoDecay)
     }
 
     /// Returns the cause that blocks this shape even at the front of the order: an obstacle or
     /// insufficient capacity.
-    pub(crate) fn why_shape(&self, shape: &Shape) -> Option<Cause> {
+    pub(crate) fn shape_cause(&self, shape: &Shape) -> Option<Cause> {
         if let Some(cause) = self.obstacle(shape, None) {
             return Some(cause);
         }
-        if let Some(cause) = self.lacks_share(shape) {
+        if let Some(cause) = self.share_exhausted(shape) {
             return Some(cause);
         }
         let now = self.now.tick;
         let limits = || {
-            let takes = takes(shape, self);
-            takes.filter_map(move |(key, amount)| Some((key, amount, self.limits.get(key)?)))
+            let demand = effective_demand(shape, self);
+            demand.filter_map(move |(key, amount)| Some((key, amount, self.limits.get(key)?)))
         };
-        let lacking = limits().find(|(_, amount, limit)| limit.free(now) < amount.units());
-        if let Some((key, ..)) = lacking {
+        let insufficient = limits().find(|(_, amount, limit)| limit.free(now) < amount.units());
+        if let Some((key, ..)) = insufficient {
             return Some(Cause::NoRoom(key.clone()));
         }
-        let full = limits().find(|(.., limit)| limit.lease_room() == 0);
+        let full = limits().find(|(.., limit)| limit.lease_capacity_left() == 0);
         full.map(|(key, ..)| Cause::LeasesFull(key.clone()))
     }
 
     /// Returns the cause that blocks a shape's queue: either the shape's own cause, or a limit for
     /// which other requests are ahead.
-    pub(crate) fn why_queue(&self, id: ShapeId) -> Option<Cause> {
+    pub(crate) fn queue_cause(&self, id: ShapeId) -> Option<Cause> {
         let shape = self.queues.shape(id)?;
-        self.why_shape(shape).or_else(|| {
-            let first = self.turn(id, self.queues.head(id)?);
-            let keys = || takes(shape, self).map(|(key, _)| key);
-            let kept = keys().find(|key| self.has_ahead(key, &first));
+        self.shape_cause(shape).or_else(|| {
+            let first = self.sort_key(id, self.queues.head(id)?);
+            let keys = || effective_demand(shape, self).map(|(key, _)| key);
+            let reserved = keys().find(|key| self.has_ahead(key, &first));
             // The head is about to be granted, and the rest of the queue is waiting behind it.
-            let kept = kept.or_else(|| keys().next())?;
-            Some(Cause::Reserved(kept.clone()))
+            let reserved = reserved.or_else(|| keys().next())?;
+            Some(Cause::Reserved(reserved.clone()))
         })
     }
 
     /// Returns the limit that blocks a shape's queue.
-    pub(crate) fn queue_waits_for(&self, id: ShapeId) -> Option<LimitKey> {
+    pub(crate) fn blocking_limit(&self, id: ShapeId) -> Option<LimitKey> {
         let demand = &self.queues.shape(id)?.demand;
         // Fast path: most requests reference a single limit, and then every cause refers to that
         // limit.
@@ -143,26 +143,28 @@ impl Context {
         {
             return Some(only.clone());
         }
-        self.why_queue(id)?.limit().cloned()
+        self.queue_cause(id)?.limit().cloned()
     }
 
     /// Returns why a request in this state is waiting, or `None` if it is not waiting or is about
     /// to be granted.
-    pub(crate) fn why(&self, place: &Place) -> Option<Cause> {
-        let (id, rank) = match place {
-            Place::Unresolvable(cause) | Place::Ineligible(_, cause) => return Some(cause.clone()),
-            Place::Granting(_) | Place::NotWaiting => return None,
-            Place::Queued(id, rank) => (*id, rank),
+    pub(crate) fn wait_cause(&self, state: &QueueState) -> Option<Cause> {
+        let (id, rank) = match state {
+            QueueState::Unresolvable(cause) | QueueState::Ineligible(_, cause) => {
+                return Some(cause.clone());
+            }
+            QueueState::Granting(_) | QueueState::NotWaiting => return None,
+            QueueState::Queued(id, rank) => (*id, rank),
         };
-        let cause = self.why_queue(id)?;
-        let turn = self.turn(id, rank);
-        let goes = matches!(&cause, Cause::Reserved(key) if !self.has_ahead(key, &turn));
-        (!goes).then_some(cause)
+        let cause = self.queue_cause(id)?;
+        let sort_key = self.sort_key(id, rank);
+        let is_next = matches!(&cause, Cause::Reserved(key) if !self.has_ahead(key, &sort_key));
+        (!is_next).then_some(cause)
     }
 
     /// Returns a cause if one more request of this shape would exceed its namespace's share of a
     /// limit.
-    pub(crate) fn lacks_share(&self, shape: &Shape) -> Option<Cause> {
+    pub(crate) fn share_exhausted(&self, shape: &Shape) -> Option<Cause> {
         let mut demand = shape.demand.iter();
         let full = demand.find(|(key, amount)| {
             let limit = self.limits.existing(key).filter(|it| !it.is_disabled());
@@ -188,29 +190,35 @@ impl Context {
 
     /// Returns a "did you mean" hint for a limit or lock that does not exist. Creating a duplicate
     /// under the wrong name would protect nothing.
-    pub(crate) fn meant(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
+    pub(crate) fn suggestion(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
         if let Some(slots) = missing.meant_as_slots() {
             return Some(slots);
         }
         // Disclose a name only to namespaces that may use the limit.
-        let is_there =
+        let is_usable =
             |key: &LimitKey| self.limits.existing(key).is_some() && self.serves(key, namespace);
         let other = missing.other_kind();
-        if is_there(&other) {
+        if is_usable(&other) {
             return Some(other_kind(&other));
         }
         let mut elsewhere = self.limits.namesakes(missing, SEARCHED_MAX);
-        if let Some(there) = elsewhere.find(|key| is_there(key)) {
-            return Some(in_namespace(there));
+        if let Some(found) = elsewhere.find(|key| is_usable(key)) {
+            return Some(in_namespace(found));
         }
-        let beside = self.limits.beside(missing).take(COMPARED_MAX);
-        let mut alike = beside.filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
-        alike.find(|key| is_there(key)).map(misspelt)
+        let siblings = self.limits.siblings(missing).take(COMPARED_MAX);
+        let mut similar =
+            siblings.filter(|key| is_misspelt(missing.name.as_str(), key.name.as_str()));
+        similar.find(|key| is_usable(key)).map(misspelt)
     }
 
     /// Returns a message that explains `cause` with the current numbers.
-    pub(crate) fn explain(&self, place: &Place, namespace: &Name, cause: &Cause) -> WaitMessage {
-        self.explain_among(place, namespace, cause, true, None)
+    pub(crate) fn explain(
+        &self,
+        state: &QueueState,
+        namespace: &Name,
+        cause: &Cause,
+    ) -> WaitMessage {
+        self.explain_among(state, namespace, cause, true, None)
     }
 
     /// Like [`explain`](Self::explain), but omits the queue position unless `knows_all` is set,
@@ -218,16 +226,16 @@ impl Context {
     /// reservation.
     pub(crate) fn explain_among(
         &self,
-        place: &Place,
+        state: &QueueState,
         namespace: &Name,
         cause: &Cause,
         knows_all: bool,
         reserver: Option<String>,
     ) -> WaitMessage {
         if let Cause::NotFound(key) = cause
-            && let Some(meant) = self.meant(key, namespace)
+            && let Some(suggestion) = self.suggestion(key, namespace)
         {
-            return format!("{key} does not exist; {meant}").into();
+            return format!("{key} does not exist; {suggestion}").into();
         }
         let (Cause::NoRoom(key) | Cause::Reserved(key) | Cause::ExceedsLimit(key)) = cause else {
             return cause.sentence().into();
@@ -235,35 +243,36 @@ impl Context {
         let Some(limit) = self.limits.get(key) else {
             return cause.sentence().into();
         };
-        let shape = place.shape().and_then(|id| self.queues.shape(id));
-        let asked = shape.and_then(|shape| shape.demand.get(key));
+        let shape = state.shape().and_then(|id| self.queues.shape(id));
+        let requested = shape.and_then(|shape| shape.demand.get(key));
         if let Cause::ExceedsLimit(_) = cause {
-            let text = asked.map(|asked| too_large(key, asked.units(), limit.capacity()));
+            let text =
+                requested.map(|requested| too_large(key, requested.units(), limit.capacity()));
             return text.unwrap_or_else(|| cause.sentence()).into();
         }
-        let ahead = if let Place::Queued(id, rank) = place
+        let ahead = if let QueueState::Queued(id, rank) = state
             && knows_all
         {
             Some(self.ahead(key, *id, rank))
         } else {
             None
         };
-        let decides = limit.shares_fairly() && limit.decay().is_none();
-        let crowd = Crowd {
+        let is_fair = limit.shares_fairly() && limit.decay().is_none();
+        let wait_context = WaitContext {
             kind: key.kind,
             capacity: limit.capacity(),
             decay: limit.decay(),
-            used_up: limit.used_up(self.now.tick),
+            consumed: limit.unrefilled(self.now.tick),
             outside: limit.outside().map(|outside| (outside, self.now.server)),
             status: limit.status(),
             taken: limit.taken(),
-            asked: asked.map_or(0, |amount| amount.units()),
+            requested: requested.map_or(0, |amount| amount.units()),
             ahead,
             reserver,
-            own: decides.then(|| limit.taken_by(namespace)),
+            own: is_fair.then(|| limit.taken_by(namespace)),
             namespace,
         };
-        explain(cause, &crowd)
+        explain(cause, &wait_context)
     }
 }
 
@@ -281,9 +290,9 @@ mod tests {
         };
         let nothing =
             "limit ns/matlab does not exist; create it, or run without it (if-missing: Ignore)";
-        let there = "limit ns/matlab does not exist; limit platform/matlab exists and serves this namespace: write platform/matlab to use it";
-        for (admits, said) in [
-            (Admits::All, there),
+        let found = "limit ns/matlab does not exist; limit platform/matlab exists and serves this namespace: write platform/matlab to use it";
+        for (admits, expected) in [
+            (Admits::All, found),
             (Admits::Same, nothing),
             (Admits::Selector(vec![gold]), nothing),
         ] {
@@ -299,8 +308,8 @@ mod tests {
             }
             let uid = world.server.put_pod(pod("a", "matlab")).uid;
             world.settle(1);
-            let told = world.controllers[0].ledger.told(&uid, |_| true).unwrap();
-            assert_eq!(told.message, said);
+            let status = world.controllers[0].ledger.told(&uid, |_| true).unwrap();
+            assert_eq!(status.message, expected);
         }
     }
 }

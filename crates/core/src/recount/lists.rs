@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{LastList, Listed};
+use super::{CompletedList, ListFreshness};
 use crate::Ledger;
-use crate::data::backoff::back_off_unanswered;
+use crate::data::backoff::back_off_after_timeout;
 use crate::data::bounds::{LIST_BURST, LIST_PAUSE_FACTOR, LIST_PAUSE_MAX, WATCH_PATIENCE};
 use crate::data::{Effect, LimitKey, RequestView, Span};
-use crate::limit::{Limit, Recount};
+use crate::limit::{Limit, RecountPhase};
 use crate::timers::Timer;
 
 impl Ledger {
@@ -15,22 +15,22 @@ impl Ledger {
     ///
     /// It can if no controller has written to the limit yet and, since that list started, no other
     /// limit has had this name and its family has let no request through.
-    pub(super) fn last_list(&self, key: &LimitKey, limit: &Limit) -> LastList {
-        let Some(Listed { at, changed }) = &self.recounts.last_list else {
-            return LastList::TooOld;
+    pub(super) fn list_freshness(&self, key: &LimitKey, limit: &Limit) -> ListFreshness {
+        let Some(CompletedList { at, changed }) = &self.recounts.last_list else {
+            return ListFreshness::Stale;
         };
         let family = key.parent().map(|(family, _)| family);
         let mut keys = [Some(key), family.as_ref()].into_iter().flatten();
         if limit.was_ever_written() || keys.any(|key| changed.contains(key)) {
-            return LastList::TooOld;
+            return ListFreshness::Stale;
         }
         let now = self.context.now.tick;
-        match limit.came_at() {
-            None => LastList::Suffices(*at),
+        match limit.unwatched_since() {
+            None => ListFreshness::Reusable(*at),
             Some(at) if at.after(WATCH_PATIENCE) > now => {
-                LastList::WaitsForWatch(at.after(WATCH_PATIENCE))
+                ListFreshness::AwaitingWatch(at.after(WATCH_PATIENCE))
             }
-            Some(_) => LastList::TooOld,
+            Some(_) => ListFreshness::Stale,
         }
     }
 
@@ -43,90 +43,91 @@ impl Ledger {
         if self.recounts.listing.is_some() || self.recounts.list_after > now {
             return false;
         }
-        let mut wanted = self.has_room_again();
+        let mut wanted = self.take_relist_needed();
         let recounts = &mut self.recounts;
-        recounts.rests.retain(|_, until| *until > now);
+        recounts.throttled_until.retain(|_, until| *until > now);
         let ticket = recounts.tickets.saturating_add(1);
         for key in std::mem::take(&mut recounts.list_wanted) {
             let limit = self.context.limits.get_mut(&key);
-            let Some(limit) = limit.filter(|limit| *limit.recount() == Recount::ListWanted) else {
+            let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::ListWanted)
+            else {
                 continue;
             };
-            if let Some(until) = recounts.rests.get(&key) {
-                self.work.wake(*until, Timer::Listing);
+            if let Some(until) = recounts.throttled_until.get(&key) {
+                self.work_queue.wake(*until, Timer::Listing);
                 recounts.list_wanted.insert(key);
                 continue;
             }
-            limit.set_recount(Recount::Listing(ticket));
+            limit.set_recount(RecountPhase::Listing(ticket));
             recounts.counting.insert(key);
             wanted = true;
         }
         if wanted {
             recounts.tickets = ticket;
             recounts.listing = Some(ticket);
-            recounts.list_began = now;
+            recounts.list_started = now;
             recounts.changed = Some(BTreeSet::new());
-            self.work.effect(Effect::ListRequests { ticket });
+            self.work_queue.effect(Effect::ListRequests { ticket });
         }
         wanted
     }
 
-    pub(crate) fn requests_listed(&mut self, ticket: u64, listed: Option<Vec<RequestView>>) {
+    pub(crate) fn on_requests_listed(&mut self, ticket: u64, listed: Option<Vec<RequestView>>) {
         if self.recounts.listing != Some(ticket) {
             return;
         }
         self.recounts.listing = None;
-        let gone = std::mem::take(&mut self.recounts.gone);
+        let deleted = std::mem::take(&mut self.recounts.deleted_claims);
         let limits = &self.context.limits;
-        let is_listed = |limit: &Limit| *limit.recount() == Recount::Listing(ticket);
+        let is_listed = |limit: &Limit| *limit.recount() == RecountPhase::Listing(ticket);
         let counting = self.recounts.counting.iter();
         let keys: Vec<LimitKey> = counting
             .filter(|key| limits.get(key).is_some_and(is_listed))
             .cloned()
             .collect();
         let Some(listed) = listed else {
-            self.list_again(keys);
+            self.retry_list(keys);
             return;
         };
         self.recounts.list_failures = 0;
-        self.rest_from_listing();
+        self.throttle_lists();
         let at = self.context.now.tick;
         let changed = self.recounts.changed.take();
-        self.recounts.last_list = changed.map(|changed| Listed { at, changed });
-        let is_there = |view: &RequestView| view.is_gate_open() || !gone.contains(&view.uid);
-        for view in listed.into_iter().filter(is_there) {
-            self.request_listed(Box::new(view));
+        self.recounts.last_list = changed.map(|changed| CompletedList { at, changed });
+        let still_exists = |view: &RequestView| view.is_gate_open() || !deleted.contains(&view.uid);
+        for view in listed.into_iter().filter(still_exists) {
+            self.on_request_listed(Box::new(view));
         }
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
-                limit.set_recount(Recount::Listed);
+                limit.set_recount(RecountPhase::Listed);
             }
-            self.work.write(&key);
+            self.work_queue.write(&key);
         }
     }
 
     /// Delays the next list so that, in the long run, lists take at most a tenth of the time.
     /// Limits created during the delay share the next list.
-    fn rest_from_listing(&mut self) {
+    fn throttle_lists(&mut self) {
         let now = self.context.now.tick;
         let recounts = &mut self.recounts;
-        let took = now.since(recounts.list_began);
-        let pause = Span(took.0.saturating_mul(LIST_PAUSE_FACTOR));
-        recounts.list_spent = recounts.list_spent.max(now).after(pause);
+        let elapsed = now.since(recounts.list_started);
+        let delay = Span(elapsed.0.saturating_mul(LIST_PAUSE_FACTOR));
+        recounts.list_spent = recounts.list_spent.max(now).after(delay);
         let ahead = recounts.list_spent.since(now).minus(LIST_BURST);
         recounts.list_after = now.after(ahead.min(LIST_PAUSE_MAX));
-        self.work.wake(recounts.list_after, Timer::Listing);
+        self.work_queue.wake(recounts.list_after, Timer::Listing);
     }
 
-    fn list_again(&mut self, keys: Vec<LimitKey>) {
+    fn retry_list(&mut self, keys: Vec<LimitKey>) {
         let recounts = &mut self.recounts;
         recounts.list_failures = recounts.list_failures.saturating_add(1);
-        let pause = back_off_unanswered(recounts.list_failures, "list");
-        recounts.list_after = self.context.now.tick.after(pause);
-        self.work.wake(recounts.list_after, Timer::Listing);
+        let delay = back_off_after_timeout(recounts.list_failures, "list");
+        recounts.list_after = self.context.now.tick.after(delay);
+        self.work_queue.wake(recounts.list_after, Timer::Listing);
         for key in keys {
             if let Some(limit) = self.context.limits.get_mut(&key) {
-                limit.set_recount(Recount::ListWanted);
+                limit.set_recount(RecountPhase::ListWanted);
                 recounts.list_wanted.insert(key);
             }
         }

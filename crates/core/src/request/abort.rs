@@ -10,24 +10,24 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::sending::{Sending, Sent};
+use super::sending::{PatchRetry, PatchState};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_PATIENCE};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tick};
 use crate::messages::Cause;
-use crate::queue::{Context, Place};
+use crate::queue::{Context, QueueState};
 
 /// An abort in progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Abort {
     from: Attempt,
     to: Attempt,
-    why: Why,
+    reason: AbortReason,
     /// The status message for a claim that is denied or times out.
     message: Arc<str>,
-    pub(super) sending: Sending,
+    pub(super) retry: PatchRetry,
     /// Whether the request must be read live before the patch is sent.
-    pub(super) unread: bool,
+    pub(super) needs_read: bool,
     /// Limits that must be read live before the patch is sent, to confirm that no controller with a
     /// higher epoch has written them.
     pub(super) unconfirmed: BTreeSet<LimitKey>,
@@ -35,136 +35,143 @@ pub(super) struct Abort {
 
 /// The reason for raising an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Why {
+pub(super) enum AbortReason {
     /// The request's annotations or labels changed.
     Edited,
     /// The request is being deleted.
     Deleting,
     /// A lease of the grant no longer fits, or is gone.
-    LostFit,
+    NoLongerFits,
     /// One of the request's limits is being recounted.
     Recount,
     /// The request timed out.
     TimedOut,
     /// The API server keeps rejecting the patch that opens the gate.
-    OpeningRefused,
+    GateRejected,
     /// The request was denied on arrival, or superseded by a newer request.
     Denied(Cause),
 }
 
 impl Request {
     /// Stops a grant or a wait. Raises the attempt unless it is safe to simply resume waiting.
-    pub(super) fn stop(&mut self, why: Why, context: &Context, actions: &mut Actions) {
+    pub(super) fn stop(&mut self, reason: AbortReason, context: &Context, actions: &mut Actions) {
         self.cancel_queued(actions);
-        let has_current = |(_, of): (&LimitKey, Attempt)| Some(of) >= self.view.attempt;
-        let planned = self.plan().into_iter().flat_map(|plan| plan.items.keys());
+        let has_current =
+            |(_, lease_attempt): (&LimitKey, Attempt)| Some(lease_attempt) >= self.view.attempt;
+        let planned = self.plan().into_iter().flat_map(|plan| plan.entries.keys());
         let mut limits = planned
             .chain(&self.held)
             .filter_map(|key| context.limits.get(key));
         let may_be_durable = self.attempts(context).any(has_current)
             || limits.any(|limit| limit.may_write(self.uid()))
             || matches!(self.phase, Phase::OpeningGate(..));
-        let gives_up = matches!(why, Why::TimedOut | Why::Recount | Why::Denied(_));
-        if may_be_durable || gives_up {
-            self.abort(why, context, actions);
+        let must_raise = matches!(
+            reason,
+            AbortReason::TimedOut | AbortReason::Recount | AbortReason::Denied(_)
+        );
+        if may_be_durable || must_raise {
+            self.abort(reason, context, actions);
         } else {
             self.phase = Phase::Waiting;
-            actions.push(Action::Again);
+            actions.push(Action::Requeue);
         }
     }
 
     /// Stops the grant for a recount. No grant that started before the recount may complete.
     pub(crate) fn stop_for_recount(&mut self, context: &Context, actions: &mut Actions) {
-        self.stop(Why::Recount, context, actions);
+        self.stop(AbortReason::Recount, context, actions);
     }
 
     /// Starts raising the attempt, which invalidates all older leases and any older patch that
     /// would open the gate.
-    pub(super) fn abort(&mut self, why: Why, context: &Context, actions: &mut Actions) {
+    pub(super) fn abort(&mut self, reason: AbortReason, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         let Some(from) = self.view.attempt else {
             return;
         };
         let leases = self.attempts(context).map(|(_, attempt)| attempt);
-        let above = leases.fold(from, Attempt::max);
-        let to = match why {
-            Why::TimedOut | Why::Denied(_) => Attempt::TimedOut,
+        let highest = leases.fold(from, Attempt::max);
+        let to = match reason {
+            AbortReason::TimedOut | AbortReason::Denied(_) => Attempt::TimedOut,
             // There is no attempt above the final one. A lease with the final attempt belongs to a
             // pod that timed out and then had its gate removed manually. If a restore from backup
             // brings the gate back, the pod must time out again: any lower attempt would stay below
             // the lease's, and would be raised indefinitely.
-            Why::Edited | Why::Deleting | Why::LostFit | Why::Recount | Why::OpeningRefused => {
-                above.next().unwrap_or(Attempt::TimedOut)
-            }
+            AbortReason::Edited
+            | AbortReason::Deleting
+            | AbortReason::NoLongerFits
+            | AbortReason::Recount
+            | AbortReason::GateRejected => highest.next().unwrap_or(Attempt::TimedOut),
         };
         if to <= from {
             return;
         }
         // Build the message now, because the original cause is no longer available once the abort
         // has started. It is written only to a claim that reaches the final attempt.
-        let message = if let Why::Denied(cause) = &why {
-            context.explain(&self.place, &self.view.namespace, cause)
+        let message = if let AbortReason::Denied(cause) = &reason {
+            context.explain(&self.queue_state, &self.view.namespace, cause)
         } else if self.is_claim() && to == Attempt::TimedOut {
             self.explain_timeout(context)
         } else {
             String::new().into()
         };
         self.claim.ahead = message.ahead;
-        let refusal = self
-            .sending_mut()
-            .and_then(|sending| sending.message.take());
+        let rejection = self.retry_mut().and_then(|retry| retry.message.take());
         // A recount starts with a write of our epoch and a consistent list, so no further reads are
         // needed.
-        let is_proven = why == Why::Recount;
+        let is_proven = reason == AbortReason::Recount;
         self.phase = Phase::Aborting(Abort {
             from,
             to,
-            why,
+            reason,
             message: message.text.into(),
-            sending: Sending {
-                message: refusal,
-                ..Sending::new(now)
+            retry: PatchRetry {
+                message: rejection,
+                ..PatchRetry::new(now)
             },
-            unread: !is_proven,
+            needs_read: !is_proven,
             unconfirmed: match is_proven {
                 true => BTreeSet::new(),
-                false => self.written_by_rivals(context),
+                false => self.limits_to_confirm(context),
             },
         });
         self.live_read.schedule(now);
-        if let Some(id) = self.place.shape() {
-            actions.push(Action::Move(Place::Ineligible(id, Cause::Unsettled)));
+        if let Some(id) = self.queue_state.shape() {
+            actions.push(Action::SetQueueState(QueueState::Ineligible(
+                id,
+                Cause::Unsettled,
+            )));
         }
         self.send_abort(context, actions);
     }
 
     /// Returns the limits that a newer leader would have written if it had granted this request
     /// anything.
-    fn written_by_rivals(&self, context: &Context) -> BTreeSet<LimitKey> {
+    fn limits_to_confirm(&self, context: &Context) -> BTreeSet<LimitKey> {
         let exists = |key: &&LimitKey| context.limits.existing(key).is_some();
-        let keys = self.named.iter().chain(&self.held);
+        let keys = self.referenced.iter().chain(&self.held);
         keys.filter(exists).cloned().collect()
     }
 
     /// Advances an abort in progress.
-    pub(super) fn go_on_aborting(&mut self, context: &Context, actions: &mut Actions) {
+    pub(super) fn continue_abort(&mut self, context: &Context, actions: &mut Actions) {
         let Phase::Aborting(abort) = &self.phase else {
             return;
         };
         if self.view.attempt != Some(abort.from) {
-            self.abort_done(context, actions);
+            self.complete_abort(context, actions);
             return;
         }
         // The API server is responding, but the attempt cannot be raised. Report the cause on the
         // request; only an operator can free its slots.
-        if let Some(id) = self.place.shape()
+        if let Some(id) = self.queue_state.shape()
             && abort
-                .sending
+                .retry
                 .has_failed_for(RECOUNT_PATIENCE, context.now.tick)
         {
-            let message = abort.sending.message.clone().unwrap_or_default();
+            let message = abort.retry.message.clone().unwrap_or_default();
             let cause = Cause::RevealRefused(message);
-            actions.push(Action::Move(Place::Ineligible(id, cause)));
+            actions.push(Action::SetQueueState(QueueState::Ineligible(id, cause)));
             self.free_if_released(context, actions);
         }
         self.send_abort(context, actions);
@@ -179,9 +186,9 @@ impl Request {
         abort
             .unconfirmed
             .retain(|key| context.limits.existing(key).is_some());
-        actions.extend(abort.unconfirmed.iter().cloned().map(Action::StillConfirm));
-        if abort.unread {
-            self.want_read(context, actions);
+        actions.extend(abort.unconfirmed.iter().cloned().map(Action::ConfirmOnce));
+        if abort.needs_read {
+            self.request_read(context, actions);
             return;
         }
         let Some(gate) = self
@@ -192,12 +199,12 @@ impl Request {
         else {
             return;
         };
-        match abort.sending.state {
-            Sent::Flying => {}
-            Sent::Doubtful => self.want_read(context, actions),
-            Sent::Due(at) if at > now => actions.push(Action::WakeAt(at)),
-            Sent::Due(_) => {
-                abort.sending.state = Sent::Flying;
+        match abort.retry.state {
+            PatchState::InFlight => {}
+            PatchState::InDoubt => self.request_read(context, actions),
+            PatchState::Due(at) if at > now => actions.push(Action::WakeAt(at)),
+            PatchState::Due(_) => {
+                abort.retry.state = PatchState::InFlight;
                 let action = match &self.view.claim {
                     Some(_) => RequestAction::Claim(abort.for_claim()),
                     None => RequestAction::RaiseAttempt {
@@ -216,26 +223,26 @@ impl Request {
     /// A request whose gate could not be opened is normally parked. However, if the abort patch
     /// also failed at first, both patches had a common cause that is now resolved, such as a
     /// webhook outage, so the request is eligible again immediately.
-    fn abort_done(&mut self, context: &Context, actions: &mut Actions) {
+    fn complete_abort(&mut self, context: &Context, actions: &mut Actions) {
         actions.push(Action::Aborted);
         if let Phase::Aborting(abort) = &mut self.phase
-            && abort.why == Why::OpeningRefused
-            && abort.sending.failing_since.is_none()
+            && abort.reason == AbortReason::GateRejected
+            && abort.retry.failing_since.is_none()
         {
             let until = context.now.tick.after(OPEN_GATE_REFUSED_PARK);
-            let message = abort.sending.message.take().unwrap_or_default();
+            let message = abort.retry.message.take().unwrap_or_default();
             self.retry_after = Some((until, Cause::RevealRefused(message)));
             actions.push(Action::WakeAt(until));
         }
         self.phase = Phase::Waiting;
-        actions.push(Action::Again);
+        actions.push(Action::Requeue);
     }
 
     /// Returns whether the abort has been failing for so long that nothing should wait for it, or
     /// `None` if no abort is in progress.
-    pub(crate) fn abort_fails(&self, now: Tick) -> Option<bool> {
+    pub(crate) fn is_abort_stuck(&self, now: Tick) -> Option<bool> {
         match &self.phase {
-            Phase::Aborting(abort) => Some(abort.sending.has_failed_for(RECOUNT_PATIENCE, now)),
+            Phase::Aborting(abort) => Some(abort.retry.has_failed_for(RECOUNT_PATIENCE, now)),
             Phase::Waiting | Phase::Acquiring(_) | Phase::OpeningGate(..) | Phase::Held => None,
         }
     }
@@ -249,14 +256,14 @@ impl Abort {
         if self.to != Attempt::TimedOut {
             return ClaimAction::RaiseAttempt { from, to: self.to };
         }
-        let (phase, reason) = match &self.why {
-            Why::Denied(cause) => (ClaimPhase::Denied, cause.reason()),
-            Why::Edited
-            | Why::Deleting
-            | Why::LostFit
-            | Why::Recount
-            | Why::TimedOut
-            | Why::OpeningRefused => (ClaimPhase::TimedOut, Cause::TimedOut.reason()),
+        let (phase, reason) = match &self.reason {
+            AbortReason::Denied(cause) => (ClaimPhase::Denied, cause.reason()),
+            AbortReason::Edited
+            | AbortReason::Deleting
+            | AbortReason::NoLongerFits
+            | AbortReason::Recount
+            | AbortReason::TimedOut
+            | AbortReason::GateRejected => (ClaimPhase::TimedOut, Cause::TimedOut.reason()),
         };
         ClaimAction::Refuse {
             from,

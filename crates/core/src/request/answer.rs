@@ -5,18 +5,18 @@
 //! restore from backup has rolled it back.
 
 use super::job::may_leave_pods;
-use super::sending::Sent;
+use super::sending::PatchState;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{BACKOFF_MIN, RECHECK_EVERY, REFUSALS_BEFORE_EVENT};
 use crate::data::{
     Effect, Name, PatchKind, PatchOutcome, RequestAction, RequestView, Tick, Version,
 };
-use crate::messages::Notice;
+use crate::messages::EventMessage;
 use crate::queue::Context;
 
 impl Request {
     /// Records an observed version. Returns `true` if it is newer than the known one.
-    pub(crate) fn see(&mut self, view: Box<RequestView>, now: Tick) -> bool {
+    pub(crate) fn observe(&mut self, view: Box<RequestView>, now: Tick) -> bool {
         if self.is_unresolved() {
             let held = std::mem::take(&mut self.held);
             *self = Self {
@@ -36,47 +36,47 @@ impl Request {
     /// Returns `true` and schedules a live read if a relisted version is older than the known one,
     /// or contradicts it. Either a backup was restored or a patch response overtook the list, and
     /// only a live read can tell which.
-    pub(crate) fn is_doubted_by(&mut self, view: &RequestView, now: Tick) -> bool {
+    pub(crate) fn is_contradicted_by(&mut self, view: &RequestView, now: Tick) -> bool {
         let older = view.version < self.view.version;
-        let other = view.version == self.view.version && *view != *self.view;
-        let doubted = !self.is_unresolved() && (older || other);
-        if doubted {
+        let differs = view.version == self.view.version && *view != *self.view;
+        let contradicted = !self.is_unresolved() && (older || differs);
+        if contradicted {
             self.live_read.schedule(now);
         }
-        doubted
+        contradicted
     }
 
     /// Marks a request that was discovered by a list as unwatched, so that it is polled until the
     /// watch delivers it. The list may be older than the watch, so the object may already be gone.
-    pub(crate) fn doubt_listed(&mut self, now: Tick) {
+    pub(crate) fn on_discovered_by_list(&mut self, now: Tick) {
         self.presence.mark_unwatched();
         self.live_read.schedule(now.after(RECHECK_EVERY));
     }
 
     /// Handles the request leaving the watch. `last` is the last version that the watch delivered.
-    pub(crate) fn vanish(&mut self, last: Version, now: Tick) {
+    pub(crate) fn on_left_watch(&mut self, last: Version, now: Tick) {
         self.presence.on_deleted_event(last, self.view.version);
         self.live_read.schedule(now);
     }
 
     /// Handles the request's absence from a relist. Returns `true` if it needs to be reconciled.
-    pub(crate) fn miss(&mut self, now: Tick) -> bool {
-        let is_news = self.presence.on_missing_from_list(self.view.version);
-        if is_news {
+    pub(crate) fn on_missing_from_list(&mut self, now: Tick) -> bool {
+        let changed = self.presence.on_missing_from_list(self.view.version);
+        if changed {
             self.live_read.schedule(now);
         }
-        is_news
+        changed
     }
 
     /// Records that a node is out of service. Returns `true` if the request is bound to that node.
-    pub(crate) fn note_node_out(&mut self, node: &Name) -> bool {
-        let concerns = self.view.node.as_ref() == Some(node);
-        self.node_out |= concerns;
-        concerns
+    pub(crate) fn on_node_out_of_service(&mut self, node: &Name) -> bool {
+        let is_affected = self.view.node.as_ref() == Some(node);
+        self.node_out_of_service |= is_affected;
+        is_affected
     }
 
     /// Requests a live read as soon as the schedule allows.
-    pub(super) fn want_read(&self, context: &Context, actions: &mut Actions) {
+    pub(super) fn request_read(&self, context: &Context, actions: &mut Actions) {
         if !self.presence.pods_may_remain() && self.live_read.poll_ready(context.now.tick, actions)
         {
             actions.push(Action::Read);
@@ -88,7 +88,7 @@ impl Request {
         if self.presence.pods_may_remain() {
             actions.push(Action::Read);
         } else {
-            self.want_read(context, actions);
+            self.request_read(context, actions);
         }
     }
 
@@ -107,12 +107,12 @@ impl Request {
     }
 
     /// Handles a live read that got no response.
-    pub(crate) fn read_failed(&mut self, now: Tick) {
+    pub(crate) fn on_read_failed(&mut self, now: Tick) {
         self.live_read.fail(&self.view.uid, now);
     }
 
     /// Handles a live read that did not find the object.
-    pub(crate) fn is_not_there(&mut self) {
+    pub(crate) fn on_read_not_found(&mut self) {
         self.live_read.finish();
         self.presence
             .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
@@ -121,7 +121,7 @@ impl Request {
     /// Handles a live read that found the object. Returns `true` if its version is older than the
     /// one known when the read started. That only happens after a restore from backup, in which
     /// case the older version is authoritative.
-    pub(crate) fn is_there(&mut self, view: &RequestView, now: Tick) -> bool {
+    pub(crate) fn on_read_found(&mut self, view: &RequestView, now: Tick) -> bool {
         self.live_read.finish_and_schedule(now.after(RECHECK_EVERY));
         view.version < self.read_base
     }
@@ -134,7 +134,7 @@ impl Request {
     /// Applies the result of a live read, after `view` has been passed to
     /// [`observe`](Self::observe). `unwatched` is the value of [`is_unwatched`](Self::is_unwatched)
     /// before that call.
-    pub(crate) fn found_alive(
+    pub(crate) fn apply_live_read(
         &mut self,
         view: Box<RequestView>,
         unwatched: bool,
@@ -142,11 +142,11 @@ impl Request {
         actions: &mut Actions,
     ) {
         if let Phase::Aborting(abort) = &mut self.phase {
-            abort.unread = false;
+            abort.needs_read = false;
             // The attempt is unchanged after several patches. Report that once.
-            if abort.sending.tries == REFUSALS_BEFORE_EVENT {
-                let message = abort.sending.message.as_deref().unwrap_or_default();
-                actions.push(Action::Tell(Notice::AbortRefused(message.to_owned())));
+            if abort.retry.failures == REFUSALS_BEFORE_EVENT {
+                let message = abort.retry.message.as_deref().unwrap_or_default();
+                actions.push(Action::Emit(EventMessage::AbortRefused(message.to_owned())));
             }
         }
         // When an object leaves a watch's selector, the event carries its old state with the new
@@ -155,13 +155,13 @@ impl Request {
             self.view = view;
         }
         self.presence.on_found(unwatched);
-        self.settle_refused_revoke(now);
+        self.resolve_rejected_revocation(now);
         // The read resolves an in-doubt patch: had it been applied, this version would reflect it.
         let uid = self.view.uid.clone();
-        if let Some(sending) = self.sending_mut()
-            && sending.state == Sent::Doubtful
+        if let Some(retry) = self.retry_mut()
+            && retry.state == PatchState::InDoubt
         {
-            sending.try_again(&uid, now);
+            retry.schedule_retry(&uid, now);
         }
     }
 
@@ -192,7 +192,7 @@ impl Request {
     }
 
     /// Handles the response to a patch.
-    pub(crate) fn patched(
+    pub(crate) fn on_patch_response(
         &mut self,
         patch: PatchKind,
         outcome: PatchOutcome,
@@ -201,87 +201,97 @@ impl Request {
     ) {
         match patch {
             PatchKind::OpenGate | PatchKind::RaiseAttempt => {
-                self.grant_patched(outcome, context, actions)
+                self.on_grant_patch_response(outcome, context, actions)
             }
             PatchKind::Revoke => {
-                self.note_revoke_answered(&outcome, context, actions);
-                self.side_patched(outcome, context, actions);
+                self.on_revoke_response(&outcome, context, actions);
+                self.on_side_patch_response(outcome, context, actions);
             }
             // The patch is informational, so its outcome does not matter.
             PatchKind::Explain => {
                 self.side_patch = false;
                 if let PatchOutcome::Applied(view) = outcome {
-                    self.take_answer(view);
+                    self.observe_response(view);
                 }
             }
             PatchKind::Fail => {
-                self.note_fail_answered(&outcome, context, actions);
-                self.side_patched(outcome, context, actions);
+                self.on_fail_response(&outcome, context, actions);
+                self.on_side_patch_response(outcome, context, actions);
             }
             PatchKind::StripFinalizer
             | PatchKind::Label
             | PatchKind::Recall
             | PatchKind::Finish => {
-                self.side_patched(outcome, context, actions);
+                self.on_side_patch_response(outcome, context, actions);
             }
         }
     }
 
-    fn grant_patched(&mut self, outcome: PatchOutcome, context: &Context, actions: &mut Actions) {
-        let refused = matches!(outcome, PatchOutcome::Refused(_));
+    fn on_grant_patch_response(
+        &mut self,
+        outcome: PatchOutcome,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        let rejected = matches!(outcome, PatchOutcome::Refused(_));
         let message = match outcome {
             PatchOutcome::Applied(view) => {
                 if let Some(claim) = &view.claim {
-                    self.note_open_gate_answered(claim);
+                    self.on_open_gate_acked(claim);
                 }
-                self.take_answer(view);
+                self.observe_response(view);
                 return;
             }
             PatchOutcome::Refused(message) => {
                 // Do not make other requests in this namespace wait for the retry before their
                 // attempts are raised.
-                actions.push(Action::FreeRecount);
+                actions.push(Action::UnblockRecount);
                 Some(message)
             }
             PatchOutcome::Busy => {
                 // The patch was not applied, so no read is needed.
-                if let Some(sending) = self.sending_mut() {
-                    sending.state = Sent::Due(context.now.tick.after(BACKOFF_MIN));
+                if let Some(retry) = self.retry_mut() {
+                    retry.state = PatchState::Due(context.now.tick.after(BACKOFF_MIN));
                 }
                 return;
             }
             PatchOutcome::Gone => None,
             PatchOutcome::Unknown => Some("the API server did not respond in time".to_owned()),
         };
-        let Some(sending) = self.sending_mut() else {
+        let Some(retry) = self.retry_mut() else {
             return;
         };
         if let Some(message) = message {
-            sending.message = Some(message.into());
+            retry.message = Some(message.into());
         }
-        sending.refused = refused;
-        sending.state = Sent::Doubtful;
+        retry.rejected = rejected;
+        retry.state = PatchState::InDoubt;
         self.live_read.schedule(context.now.tick);
     }
 
     /// Records the version from a patch response. This is no evidence that the watch covers the
     /// object.
-    fn take_answer(&mut self, view: Box<RequestView>) {
+    fn observe_response(&mut self, view: Box<RequestView>) {
         if view.version > self.view.version {
             self.view = view;
         }
     }
 
-    fn side_patched(&mut self, outcome: PatchOutcome, context: &Context, actions: &mut Actions) {
+    fn on_side_patch_response(
+        &mut self,
+        outcome: PatchOutcome,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
         let now = context.now.tick;
         self.side_patch = false;
         self.side_patch_after = now.after(RECHECK_EVERY);
         match outcome {
             PatchOutcome::Applied(view) => {
                 self.side_patch_after = now;
-                self.take_answer(view);
+                self.observe_response(view);
             }
-            PatchOutcome::Gone => self.want_read(context, actions),
+            PatchOutcome::Gone => self.request_read(context, actions),
             PatchOutcome::Busy => self.side_patch_after = now.after(BACKOFF_MIN),
             PatchOutcome::Refused(_) | PatchOutcome::Unknown => {}
         }

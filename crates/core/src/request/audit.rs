@@ -1,60 +1,59 @@
 //! Invariant checks for one request. They deliberately share no code with the decision logic.
 
-use super::plan::Item;
+use super::plan::PlanEntry;
 use super::{Phase, Request};
 use crate::data::{LimitKey, Mode};
 use crate::limit::Violation;
-use crate::queue::{Context, Place};
+use crate::queue::{Context, QueueState};
 
 impl Request {
     /// Returns all violated invariants. The request must have been reconciled since the last
     /// command.
     pub(crate) fn audit(&self, context: &Context) -> Vec<Violation> {
-        let mut found = Vec::new();
+        let mut violations = Vec::new();
         let uid = self.uid();
         if let Phase::OpeningGate(plan, _) = &self.phase {
-            for (key, item) in &plan.items {
-                if !self.is_backed(key, item, context) {
-                    let what = format!("{uid} is being opened without {key}: {item:?}");
-                    found.push((3, what));
+            for (key, entry) in &plan.entries {
+                if !self.is_backed(key, entry, context) {
+                    let message = format!("{uid} is being opened without {key}: {entry:?}");
+                    violations.push((3, message));
                 }
             }
         }
-        let granting = matches!(self.place, Place::Granting(_));
+        let granting = matches!(self.queue_state, QueueState::Granting(_));
         let planning = matches!(self.phase, Phase::Acquiring(_) | Phase::OpeningGate(..));
         if planning != granting {
-            let what = format!("{uid} is in {:?} while {:?}", self.place, self.phase);
-            found.push((0, what));
+            let message = format!("{uid} is in {:?} while {:?}", self.queue_state, self.phase);
+            violations.push((0, message));
         }
-        if self.view.is_gate_open() && matches!(self.place, Place::Queued(..)) {
-            found.push((6, format!("{uid} is queued after its gate was removed")));
+        if self.view.is_gate_open() && matches!(self.queue_state, QueueState::Queued(..)) {
+            violations.push((6, format!("{uid} is queued after its gate was removed")));
         }
-        found
+        violations
     }
 
     /// Returns `true` if this plan entry is durable for the current attempt, as required before the
     /// gate opens.
-    fn is_backed(&self, key: &LimitKey, item: &Item, context: &Context) -> bool {
-        let seen = context.limits.get(key).and_then(|limit| limit.object());
-        match (item, seen) {
-            (Item::Absent { confirmed }, None) => *confirmed,
-            (Item::Open { confirmed, .. }, Some(seen)) => {
-                let status = seen.status.read();
-                let disabled = seen.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
+    fn is_backed(&self, key: &LimitKey, entry: &PlanEntry, context: &Context) -> bool {
+        let object = context.limits.get(key).and_then(|limit| limit.object());
+        match (entry, object) {
+            (PlanEntry::Absent { confirmed }, None) => *confirmed,
+            (PlanEntry::Open { confirmed, .. }, Some(object)) => {
+                let status = object.status.read();
+                let disabled = object.spec.read().map(|spec| spec.mode) == Some(Mode::Disabled);
                 *confirmed && disabled && status.is_some_and(|it| it.open && !it.fenced)
             }
-            (Item::Lease { amount, .. }, Some(seen)) => {
+            (PlanEntry::Lease { amount, .. }, Some(object)) => {
                 // Include `adopted`, because a recount may have moved all leases there.
-                let status = seen.status.read().into_iter();
+                let status = object.status.read().into_iter();
                 let leases = status.flat_map(|status| status.leases.iter().chain(&status.adopted));
                 let attempt = self.plan().map(|plan| plan.attempt);
                 leases
                     .filter(|lease| lease.uid == self.view.uid)
                     .any(|lease| Some(lease.attempt) == attempt && lease.amount == *amount)
             }
-            (Item::Absent { .. }, Some(_)) | (Item::Open { .. } | Item::Lease { .. }, None) => {
-                false
-            }
+            (PlanEntry::Absent { .. }, Some(_))
+            | (PlanEntry::Open { .. } | PlanEntry::Lease { .. }, None) => false,
         }
     }
 }

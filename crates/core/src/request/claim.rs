@@ -10,21 +10,21 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::end::Gone;
+use super::end::DeletionEvidence;
 use super::live_read::LiveRead;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{
-    Admits, Ask, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End, LimitKey,
-    PatchOutcome, RequestAction, Span, Terms, Tick,
+    Admits, Ask, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End,
+    LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick,
 };
 use crate::limit::Limit;
 use crate::messages::{Cause, WaitMessage};
-use crate::queue::{Context, Place, Shape};
+use crate::queue::{Context, QueueState, Shape};
 
 /// In-memory state for a claim, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct ClaimWatch {
+pub(super) struct ClaimObservations {
     /// Whether the claim passed the checks on arrival. From then on it may wait, even if its limits
     /// change.
     admitted: bool,
@@ -38,15 +38,15 @@ pub(super) struct ClaimWatch {
     /// sent.
     waited_long: Option<bool>,
     /// The grant lapses early unless the holder sends a renewal after this sequence number.
-    pub(super) lapses: Option<u64>,
+    pub(super) lapse_seq: Option<u64>,
     /// The latest renewal's sequence number, and when it was first observed.
     pub(super) renewed: Option<(u64, Tick)>,
     /// The renewal sequence number that the latest revocation tests.
-    pub(super) revoke_tests: u64,
+    pub(super) revocation_seq: u64,
     /// Whether the latest revocation was rejected and the claim has not been read since.
-    pub(super) revoke_refused: bool,
+    pub(super) revocation_rejected: bool,
     /// The number of rejected revocations that a concurrent renewal does not explain.
-    pub(super) revokes_refused: u32,
+    pub(super) rejected_revocations: u32,
     /// The number of requests ahead, as stated by the latest message written to its status.
     pub(super) ahead: Option<u32>,
     /// When the claim was first observed to be finished.
@@ -64,21 +64,21 @@ impl Request {
     /// Returns the lease terms for granting `shape` to this claim. The lease has the requested
     /// duration, capped by the shortest maximum among the limits. The lock delay is the longest
     /// among the limits, although each limit applies only its own.
-    pub(super) fn terms_for(&self, shape: &Shape, context: &Context) -> Option<Terms> {
+    pub(super) fn terms_for(&self, shape: &Shape, context: &Context) -> Option<LeaseTerms> {
         let claim = self.view.claim.as_ref()?;
         let specs = || {
             let keys = shape.demand.keys();
             keys.filter_map(|key| context.limits.get(key)?.spec())
         };
-        let of_limits = specs().filter_map(|spec| spec.lease).min();
-        let most = of_limits.unwrap_or(CLAIM_LEASE_MAX);
+        let limit_lease = specs().filter_map(|spec| spec.lease).min();
+        let max_lease = limit_lease.unwrap_or(CLAIM_LEASE_MAX);
         let lock_delay = specs().map(|spec| spec.lock_delay).max();
-        Some(Terms {
+        Some(LeaseTerms {
             lease: claim
                 .lease
-                .or(of_limits)
+                .or(limit_lease)
                 .unwrap_or(CLAIM_LEASE_DEFAULT)
-                .min(most),
+                .min(max_lease),
             lock_delay: lock_delay.unwrap_or_default(),
         })
     }
@@ -86,14 +86,14 @@ impl Request {
     /// Returns the cause for denying a new claim, such as a missing or undersized limit. `Err`
     /// names a limit that a live read must confirm first. `None` admits the claim, which is then
     /// never denied by this check.
-    pub(super) fn refusal_on_arrival(
+    pub(super) fn denial_on_arrival(
         &mut self,
         context: &Context,
     ) -> Option<Result<Cause, LimitKey>> {
         if !self.is_claim() || self.claim.admitted {
             return None;
         }
-        let Some(cause) = self.refusal(context) else {
+        let Some(cause) = self.denial_cause(context) else {
             self.claim.admitted = true;
             self.claim.confirmed.clear();
             return None;
@@ -110,12 +110,15 @@ impl Request {
         Some(Ok(cause))
     }
 
-    fn refusal(&self, context: &Context) -> Option<Cause> {
+    fn denial_cause(&self, context: &Context) -> Option<Cause> {
         let wants = match &self.view.ask {
-            Ask::Bad(why) => return Some(Cause::BadAnnotation(Arc::clone(why))),
+            Ask::Bad(message) => return Some(Cause::BadAnnotation(Arc::clone(message))),
             Ask::Wants(wants) => wants,
         };
-        let shape = self.place.shape().and_then(|id| context.queues.shape(id));
+        let shape = self
+            .queue_state
+            .shape()
+            .and_then(|id| context.queues.shape(id));
         // This applies even if the claim would wait for missing limits, because waiting would not
         // help.
         let without_decay = shape.and_then(|shape| context.without_decay(shape));
@@ -123,39 +126,39 @@ impl Request {
             return without_decay;
         }
         let Some(shape) = shape else {
-            return match &self.place {
+            return match &self.queue_state {
                 // The claim references a family without a worker, or a worker name that is invalid
                 // in a key.
-                Place::Unresolvable(cause @ Cause::WorkerUnknown(..)) => Some(cause.clone()),
+                QueueState::Unresolvable(cause @ Cause::WorkerUnknown(..)) => Some(cause.clone()),
                 // The labels of a new namespace may not have been observed yet.
-                Place::Unresolvable(cause @ Cause::Forbidden(key)) => {
+                QueueState::Unresolvable(cause @ Cause::Forbidden(key)) => {
                     let spec = context.limits.get(key).and_then(Limit::spec);
                     let own_only = spec.is_some_and(|spec| spec.admits == Admits::Same);
                     own_only.then(|| cause.clone())
                 }
-                Place::Unresolvable(_)
-                | Place::NotWaiting
-                | Place::Queued(..)
-                | Place::Ineligible(..)
-                | Place::Granting(_) => None,
+                QueueState::Unresolvable(_)
+                | QueueState::NotWaiting
+                | QueueState::Queued(..)
+                | QueueState::Ineligible(..)
+                | QueueState::Granting(_) => None,
             };
         };
         let cause = context.obstacle(shape, Some(self.uid()))?;
-        let refuses = if let Cause::ExceedsLimit(key) = &cause {
+        let denies = if let Cause::ExceedsLimit(key) = &cause {
             // A limit may be scaled to 0 temporarily, so wait for it.
             context.limits.get(key).is_some_and(|it| it.capacity() > 0)
         } else {
             matches!(cause, Cause::NotFound(_) | Cause::ExceedsShare(_))
         };
-        refuses.then_some(cause)
+        denies.then_some(cause)
     }
 
     /// Records that a scheduling pass could not grant the claim. Returns `true` if it needs to be
     /// reconciled.
-    pub(crate) fn note_tried(&mut self) -> bool {
-        let is_news = self.is_claim() && !self.claim.tried;
-        self.claim.tried |= is_news;
-        is_news
+    pub(crate) fn mark_tried(&mut self) -> bool {
+        let is_first = self.is_claim() && !self.claim.tried;
+        self.claim.tried |= is_first;
+        is_first
     }
 
     /// Records in the claim's status why it is waiting.
@@ -187,23 +190,23 @@ impl Request {
 
     /// Records, when the grant is first sent, whether the claim had waited for more than half its
     /// lease duration.
-    pub(super) fn note_open_gate_sent(&mut self, terms: Terms, context: &Context) {
+    pub(super) fn on_open_gate_sent(&mut self, terms: LeaseTerms, context: &Context) {
         let long = context.now.tick.since(self.first_seen) > Span(terms.lease.0 / 2);
         self.claim.waited_long.get_or_insert(long);
     }
 
     /// Handles the acknowledgement of our grant. After a long wait, the holder must renew promptly
     /// to prove that it is still running.
-    pub(super) fn note_open_gate_answered(&mut self, answered: &ClaimView) {
-        if self.claim.waited_long == Some(true) && answered.phase == ClaimPhase::Granted {
-            self.claim.lapses = Some(answered.seq);
+    pub(super) fn on_open_gate_acked(&mut self, acked: &ClaimView) {
+        if self.claim.waited_long == Some(true) && acked.phase == ClaimPhase::Granted {
+            self.claim.lapse_seq = Some(acked.seq);
         }
     }
 
     /// Returns `true` if the claim only consumes from rate limits. Once granted, it has nothing to
     /// renew, lose or release.
     pub(super) fn is_rate_claim(&self) -> bool {
-        let mentions = self.wants().map_or(&[][..], |wants| &wants.mentions);
+        let mentions = self.parsed().map_or(&[][..], |wants| &wants.mentions);
         self.is_claim() && !mentions.is_empty() && mentions.iter().all(|it| it.amount.is_rate())
     }
 
@@ -211,7 +214,7 @@ impl Request {
     /// Until then, the holder may still be using them, or its operations may be in flight.
     /// `written` is the linger time in the claim's lease, which another controller may have reduced
     /// to the time then remaining.
-    pub(super) fn claim_settle(
+    pub(super) fn claim_settling_time(
         &self,
         claim: &ClaimView,
         limit: &Limit,
@@ -224,7 +227,7 @@ impl Request {
             let written = written.unwrap_or_default();
             return written.minus(fixed.expiry()).max(lock_delay);
         }
-        let least = Terms {
+        let minimum = LeaseTerms {
             lock_delay,
             ..fixed
         }
@@ -232,14 +235,14 @@ impl Request {
         match (written, claim.terms) {
             // The lease is the only source of information.
             (Some(written), None) => written,
-            (written, _) => written.unwrap_or_default().max(least),
+            (written, _) => written.unwrap_or_default().max(minimum),
         }
     }
 
     /// Returns the lease terms fixed at grant time, or the defaults if the claim has none.
-    pub(super) fn terms(&self) -> Terms {
+    pub(super) fn terms(&self) -> LeaseTerms {
         let fixed = self.view.claim.as_ref().and_then(|claim| claim.terms);
-        fixed.unwrap_or(Terms {
+        fixed.unwrap_or(LeaseTerms {
             lease: CLAIM_LEASE_DEFAULT,
             lock_delay: Span(0),
         })
@@ -248,29 +251,29 @@ impl Request {
     /// Returns until when a deleted claim must be remembered although it has no leases. A deleted
     /// limit may be re-created, and a disabled or quarantined limit may resume counting. Each must
     /// then count this claim for as long as its holder may be using the slots.
-    pub(super) fn believed_until(&self, context: &Context) -> Option<Tick> {
+    pub(super) fn may_hold_until(&self, context: &Context) -> Option<Tick> {
         let claim = self.view.claim.as_ref()?;
         let granted = self.view.granted.as_ref()?;
-        let told = matches!(claim.phase, ClaimPhase::Granted | ClaimPhase::Revoked);
+        let was_granted = matches!(claim.phase, ClaimPhase::Granted | ClaimPhase::Revoked);
         let since = self.presumed_since?;
-        if !told || claim.release {
+        if !was_granted || claim.release {
             return None;
         }
-        let left = granted.leases.iter().any(|lease| {
+        let may_be_recounted = granted.leases.iter().any(|lease| {
             let limit = context.limits.get(&lease.limit);
             let same = limit
                 .and_then(Limit::object)
                 .is_some_and(|it| it.uid == lease.limit_uid);
             !same || limit.is_none_or(|limit| !limit.is_counted() || limit.is_disabled())
         });
-        let at = since.after(claim.terms.map_or(Span(0), Terms::linger));
-        (left && at > context.now.tick).then_some(at)
+        let at = since.after(claim.terms.map_or(Span(0), LeaseTerms::linger));
+        (may_be_recounted && at > context.now.tick).then_some(at)
     }
 
     /// Cleans up a finished claim that holds nothing: marks it `Released` if necessary, and deletes
     /// it after the retention time.
     pub(super) fn finish_claim(&mut self, context: &Context, actions: &mut Actions) {
-        let (now, times) = (context.now.tick, context.claims);
+        let (now, options) = (context.now.tick, context.claims);
         let (Some(claim), None) = (&self.view.claim, self.presence.gone()) else {
             return;
         };
@@ -278,11 +281,11 @@ impl Request {
         if !idle || !self.held.is_empty() || self.may_get_lease(context) {
             return;
         }
-        let kept = match claim.phase {
+        let retention = match claim.phase {
             // There is nothing to release. Retain the claim so that its holder can read it.
-            ClaimPhase::Granted if !claim.release && self.is_rate_claim() => times.ended,
+            ClaimPhase::Granted if !claim.release && self.is_rate_claim() => options.ended,
             ClaimPhase::Pending | ClaimPhase::Granted if !claim.release => return,
-            ClaimPhase::Pending | ClaimPhase::Granted if times.released == Span(0) => Span(0),
+            ClaimPhase::Pending | ClaimPhase::Granted if options.released == Span(0) => Span(0),
             ClaimPhase::Pending | ClaimPhase::Granted => {
                 let action = ClaimAction::Finish {
                     from: claim.phase,
@@ -291,11 +294,11 @@ impl Request {
                 self.side_patch(RequestAction::Claim(action), context, actions);
                 return;
             }
-            ClaimPhase::Released => times.released,
-            ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Revoked => times.ended,
+            ClaimPhase::Released => options.released,
+            ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Revoked => options.ended,
         };
         let ended_at = *self.claim.ended_at.get_or_insert(now);
-        let due = ended_at.after(kept).max(self.side_patch_after);
+        let due = ended_at.after(retention).max(self.side_patch_after);
         if due > now {
             actions.push(Action::WakeAt(due));
         } else if !self.claim.deleting && !self.side_patch {
@@ -306,13 +309,13 @@ impl Request {
                 name: self.view.name.clone(),
                 version: self.view.version,
             };
-            actions.push(Action::Outside(Effect::DeleteClaim(Box::new(deletion))));
+            actions.push(Action::Effect(Effect::DeleteClaim(Box::new(deletion))));
         }
     }
 
     /// Handles the response to our deletion of a claim. The deletion was conditional on the known
     /// version, so that version is final.
-    pub(crate) fn claim_deleted(
+    pub(crate) fn on_delete_response(
         &mut self,
         outcome: &PatchOutcome,
         context: &Context,
@@ -321,11 +324,11 @@ impl Request {
         self.claim.deleting = false;
         match outcome {
             PatchOutcome::Applied(_) | PatchOutcome::Gone => {
-                self.presence.mark_gone(Gone::Watched);
+                self.presence.mark_gone(DeletionEvidence::Watched);
             }
             PatchOutcome::Refused(_) | PatchOutcome::Busy | PatchOutcome::Unknown => {
                 self.side_patch_after = context.now.tick.after(RECHECK_EVERY);
-                self.want_read(context, actions);
+                self.request_read(context, actions);
             }
         }
     }

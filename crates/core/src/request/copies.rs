@@ -14,32 +14,32 @@ use crate::queue::{Context, Shape};
 
 impl Request {
     /// Returns the number of copies to request. This is decided once, when the claim arrives.
-    pub(super) fn copies_to_ask_for(&mut self, one: &Shape, context: &Context) -> u32 {
-        let most = self.view.reuse().map_or(1, |reuse| reuse.copies);
-        if most <= 1 {
+    pub(super) fn copies_to_request(&mut self, single: &Shape, context: &Context) -> u32 {
+        let max_copies = self.view.reuse().map_or(1, |reuse| reuse.copies);
+        if max_copies <= 1 {
             return 1;
         }
         let free = || {
             let now = context.now.tick;
-            let of_limit = one.demand.iter().map(|(key, amount)| {
+            let per_limit = single.demand.iter().map(|(key, amount)| {
                 let limit = context.limits.existing(key);
                 let grants = limit.filter(|limit| limit.still_grants() && limit.decay().is_none());
-                let free = grants.map_or(0, |limit| limit.free_for(&one.namespace, now));
+                let free = grants.map_or(0, |limit| limit.free_for(&single.namespace, now));
                 free.checked_div(amount.units()).unwrap_or(0)
             });
-            let copies: Option<Units> = of_limit.min();
+            let copies: Option<Units> = per_limit.min();
             u32::try_from(copies.unwrap_or(1)).unwrap_or(u32::MAX)
         };
         *self
             .claim
             .copies
-            .get_or_insert_with(|| free().clamp(1, most))
+            .get_or_insert_with(|| free().clamp(1, max_copies))
     }
 
     /// Falls back to a single copy, because the requested copies do not fit.
-    pub(crate) fn ask_for_one(&mut self) {
+    pub(crate) fn fall_back_to_one_copy(&mut self) {
         self.claim.copies = Some(1);
-        self.forget_resolution();
+        self.invalidate_resolution();
     }
 
     /// Returns the number of copies being granted.
@@ -54,14 +54,16 @@ impl Request {
         let Some(granted) = granted.filter(|_| self.view.reuse().is_some()) else {
             return;
         };
-        let is_less = |kept: &&GrantedLease| {
-            let limit = context.limits.get(&kept.limit);
+        let is_reduced = |retained: &&GrantedLease| {
+            let limit = context.limits.get(&retained.limit);
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
             lease.is_some_and(|lease| {
-                lease.attempt == granted.attempt && kept.amount.units() < lease.amount.units()
+                lease.attempt == granted.attempt && retained.amount.units() < lease.amount.units()
             })
         };
-        let less = granted.leases.iter().filter(is_less);
-        actions.extend(less.map(|kept| Action::Shrink(kept.limit.clone(), kept.amount)));
+        let reduced = granted.leases.iter().filter(is_reduced);
+        actions.extend(
+            reduced.map(|retained| Action::Shrink(retained.limit.clone(), retained.amount)),
+        );
     }
 }

@@ -23,8 +23,8 @@ impl Request {
     pub(crate) fn running_lease(&self, key: &LimitKey, context: &Context) -> Option<NewLease> {
         let limit = context.limits.existing(key)?;
         let settled = self.settles_at(limit);
-        let ended =
-            self.end_seen() == End::Confirmed || settled.is_some_and(|at| at <= context.now.tick);
+        let ended = self.termination() == End::Confirmed
+            || settled.is_some_and(|at| at <= context.now.tick);
         if self.is_unresolved()
             || !self.view.is_gate_open()
             || limit.is_released(self.uid())
@@ -72,7 +72,7 @@ impl Request {
             ..self.new_lease(amount, attempt)
         };
         Some(NewLease {
-            runs_with: Some(token),
+            running_token: Some(token),
             ..NewLease::of(lease)
         })
     }
@@ -81,27 +81,28 @@ impl Request {
     /// That happens when a family becomes a plain limit or vice versa, or when a family changes its
     /// worker label. The holder counts in both limits until it terminates.
     fn moved_to(&self, lease: &GrantedLease, context: &Context) -> Option<LimitKey> {
-        let asks_for = |key: &LimitKey| {
+        let references = |key: &LimitKey| {
             let Ask::Wants(wants) = &self.view.ask else {
                 return false;
             };
             wants.mentions.iter().any(|mention| mention.limit == *key)
         };
         let parent = lease.limit.parent().map(|(parent, _)| parent);
-        let parent = parent
-            .filter(|parent| asks_for(parent) || context.limits.is_worker_of(&lease.limit, parent));
+        let parent = parent.filter(|parent| {
+            references(parent) || context.limits.is_worker_of(&lease.limit, parent)
+        });
         let family = parent.unwrap_or_else(|| lease.limit.clone());
-        let now = match &context.limits.get(&family)?.spec()?.family {
+        let current = match &context.limits.get(&family)?.spec()?.family {
             None => family,
             // A pod that references a worker's limit directly does not use the label.
-            Some(_) if !asks_for(&family) => return None,
+            Some(_) if !references(&family) => return None,
             Some(spec) => {
                 let label = self.view.labels.get(&spec.label);
                 let worker = worker_of(&family, &spec.label, label);
                 family.child(&worker.ok()?)
             }
         };
-        (now != lease.limit).then_some(now)
+        (current != lease.limit).then_some(current)
     }
 
     /// Adopts this running holder in each of its limits that does not count it yet. A live read
@@ -111,39 +112,43 @@ impl Request {
         if self.is_counted_as_recorded(context) {
             return;
         }
-        let keys = self.name_held(context, actions);
-        let mut is_doubtful = false;
+        let keys = self.register_held(context, actions);
+        let mut is_tentative = false;
         for key in keys {
             let Some(limit) = context.limits.get(&key) else {
                 continue;
             };
             let Some(new) = self.running_lease(&key, context) else {
-                self.give_up_doubtful(&key, limit, actions);
+                self.cancel_tentative(&key, limit, actions);
                 continue;
             };
             let active = limit.spec().is_some_and(|it| it.mode != Mode::Disabled);
-            let doubted = limit.is_doubtful(self.uid());
-            let queued = limit.has_queued(self.uid()) && !doubted || limit.may_write(self.uid());
+            let has_tentative = limit.is_unconfirmed(self.uid());
+            let queued =
+                limit.has_queued(self.uid()) && !has_tentative || limit.may_write(self.uid());
             let counted = self.is_counted(limit, new.lease.attempt, new.lease.amount);
             if !limit.is_counted() || !active || queued || counted {
                 continue;
             }
             let is_certain = self.presence.is_confirmed_alive() || self.has_moved(&key);
-            is_doubtful |= !is_certain;
-            if is_certain || !doubted {
-                let is_doubtful = !is_certain;
-                let new = NewLease { is_doubtful, ..new };
-                actions.push(Action::Take(key, new));
+            is_tentative |= !is_certain;
+            if is_certain || !has_tentative {
+                let is_tentative = !is_certain;
+                let new = NewLease {
+                    is_unconfirmed: is_tentative,
+                    ..new
+                };
+                actions.push(Action::QueueLease(key, new));
             }
         }
-        if is_doubtful {
-            self.want_read(context, actions);
+        if is_tentative {
+            self.request_read(context, actions);
         }
     }
 
     /// Registers and returns the limits that the request holds, or held until its presumed
     /// termination. A recount of those limits includes it.
-    pub(super) fn name_held(&self, context: &Context, actions: &mut Actions) -> Vec<LimitKey> {
+    pub(super) fn register_held(&self, context: &Context, actions: &mut Actions) -> Vec<LimitKey> {
         if let Some(granted) = &self.view.granted {
             let leases = granted.leases.iter();
             let moved = leases.clone().filter_map(|it| self.moved_to(it, context));
@@ -152,23 +157,23 @@ impl Request {
             keys
         } else {
             let resolved = resolve(&self.view, context);
-            actions.push(Action::References(resolved.named.clone()));
+            actions.push(Action::References(resolved.referenced.clone()));
             resolved.into_demand().into_keys().collect()
         }
     }
 
     /// Cancels the tentative lease on this limit, if there is one.
-    fn give_up_doubtful(&self, key: &LimitKey, limit: &Limit, actions: &mut Actions) {
-        if limit.is_doubtful(self.uid()) {
+    fn cancel_tentative(&self, key: &LimitKey, limit: &Limit, actions: &mut Actions) {
+        if limit.is_unconfirmed(self.uid()) {
             actions.push(Action::Cancel(key.clone()));
         }
     }
 
     /// Cancels the tentative leases on all referenced limits.
-    pub(super) fn give_up_all_doubtful(&self, context: &Context, actions: &mut Actions) {
-        for key in &self.named {
+    pub(super) fn cancel_all_tentative(&self, context: &Context, actions: &mut Actions) {
+        for key in &self.referenced {
             if let Some(limit) = context.limits.get(key) {
-                self.give_up_doubtful(key, limit, actions);
+                self.cancel_tentative(key, limit, actions);
             }
         }
     }
@@ -179,14 +184,14 @@ impl Request {
     pub(crate) fn is_counted(&self, limit: &Limit, attempt: Attempt, amount: Amount) -> bool {
         let lease = limit.lease(self.uid());
         // A pooled claim may retain less than its lease (`copies.rs`).
-        let may_keep_less = self.view.reuse().is_some();
+        let may_retain_less = self.view.reuse().is_some();
         let covers =
-            |held: Amount| held == amount || may_keep_less && held.units() > amount.units();
-        let keeps_proof = self.is_claim() || self.view.finalizer;
+            |held: Amount| held == amount || may_retain_less && held.units() > amount.units();
+        let preserves_proof = self.is_claim() || self.view.finalizer;
         lease.is_some_and(|lease| {
             lease.attempt == attempt
                 && covers(lease.amount)
-                && (keeps_proof || Linger::of(lease) != Linger::VanishesTerminated)
+                && (preserves_proof || Linger::of(lease) != Linger::VanishesTerminated)
         })
     }
 
@@ -198,13 +203,13 @@ impl Request {
         };
         let is_durable = |lease: &GrantedLease| {
             let limit = context.limits.get(&lease.limit);
-            self.named.contains(&lease.limit)
+            self.referenced.contains(&lease.limit)
                 && limit.is_some_and(|it| self.is_counted(it, granted.attempt, lease.amount))
                 && self.moved_to(lease, context).is_none()
         };
         let recorded = || granted.leases.iter().map(|lease| &lease.limit);
         let is_recorded = |key: &LimitKey| recorded().any(|it| it == key);
-        granted.leases.iter().all(is_durable) && self.named.iter().all(is_recorded)
+        granted.leases.iter().all(is_durable) && self.referenced.iter().all(is_recorded)
     }
 
     /// Returns `true` if the holder counts in this limit only because it was moved there, and still

@@ -8,7 +8,7 @@ use crate::data::{ClaimPhase, ClaimView, Containers, End, PodPhase, RequestView}
 
 /// How the deletion of an object was detected.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Gone {
+pub(crate) enum DeletionEvidence {
     /// The deletion was observed, so the last known version is the final state.
     Watched,
     /// The object was missing from a list or a live read, and may have changed since it was last
@@ -19,17 +19,17 @@ pub(crate) enum Gone {
 impl RequestView {
     /// Returns the termination state according to this version alone.
     pub fn end(&self) -> End {
-        judge(self, None)
+        classify(self, None)
     }
 }
 
 /// Returns the termination state, given the last observed version and any evidence of deletion.
-pub(crate) fn judge(view: &RequestView, gone: Option<Gone>) -> End {
+pub(crate) fn classify(view: &RequestView, gone: Option<DeletionEvidence>) -> End {
     if let Some(claim) = &view.claim {
-        return judge_claim(claim, gone);
+        return classify_claim(claim, gone);
     }
     if view.job.is_some() {
-        return judge_job(view, gone);
+        return classify_job(view, gone);
     }
     let never_bound = view.node.is_none();
     let proven = view.progress.containers == Containers::AllTerminated && !view.progress.by_pod_gc;
@@ -44,20 +44,22 @@ pub(crate) fn judge(view: &RequestView, gone: Option<Gone>) -> End {
             End::Confirmed
         }
         (PodPhase::Live, None) => End::Live,
-        (PodPhase::Live, Some(Gone::Missed)) if never_bound && view.deleting => End::Confirmed,
-        (PodPhase::Live, Some(Gone::Watched)) if never_bound => End::Confirmed,
+        (PodPhase::Live, Some(DeletionEvidence::Missed)) if never_bound && view.deleting => {
+            End::Confirmed
+        }
+        (PodPhase::Live, Some(DeletionEvidence::Watched)) if never_bound => End::Confirmed,
         (PodPhase::Live, Some(_)) => End::Presumed,
     }
 }
 
 /// Classifies a whole Job. Kubernetes marks a Job complete or failed once all of its pods have
 /// terminated. A deleted Job counts as gone only once none of its pods remains (`job.rs`).
-fn judge_job(view: &RequestView, gone: Option<Gone>) -> End {
+fn classify_job(view: &RequestView, gone: Option<DeletionEvidence>) -> End {
     match (view.progress.phase, gone) {
         (PodPhase::Terminal, _) => End::Confirmed,
         (PodPhase::Live, None) => End::Live,
         // The Job was observed waiting until its deletion, so it never had a pod.
-        (PodPhase::Live, Some(Gone::Watched)) if !view.is_gate_open() => End::Confirmed,
+        (PodPhase::Live, Some(DeletionEvidence::Watched)) if !view.is_gate_open() => End::Confirmed,
         (PodPhase::Live, Some(_)) => End::Presumed,
     }
 }
@@ -65,7 +67,7 @@ fn judge_job(view: &RequestView, gone: Option<Gone>) -> End {
 /// Classifies a claim. A holder that has read `Granted` holds its slots until it releases them, its
 /// lease has expired on every clock, or the claim is durably revoked. The holder of a deleted claim
 /// may keep using its slots for a while.
-fn judge_claim(claim: &ClaimView, gone: Option<Gone>) -> End {
+fn classify_claim(claim: &ClaimView, gone: Option<DeletionEvidence>) -> End {
     match (claim.phase, gone) {
         (ClaimPhase::Denied | ClaimPhase::TimedOut | ClaimPhase::Released, _) => End::Confirmed,
         (ClaimPhase::Granted | ClaimPhase::Revoked, _) if claim.release => End::Confirmed,
@@ -74,8 +76,8 @@ fn judge_claim(claim: &ClaimView, gone: Option<Gone>) -> End {
         // A claim that was released while waiting uses no slots. A claim that was observed waiting
         // until its deletion was never granted.
         (ClaimPhase::Pending, Some(_)) if claim.release => End::Confirmed,
-        (ClaimPhase::Pending, Some(Gone::Watched)) => End::Confirmed,
-        (ClaimPhase::Pending, Some(Gone::Missed)) => End::Presumed,
+        (ClaimPhase::Pending, Some(DeletionEvidence::Watched)) => End::Confirmed,
+        (ClaimPhase::Pending, Some(DeletionEvidence::Missed)) => End::Presumed,
         (ClaimPhase::Pending, None) => End::Live,
     }
 }
@@ -86,7 +88,12 @@ mod tests {
     use crate::data::Progress;
     use crate::testing::pod;
 
-    fn seen(phase: PodPhase, containers: Containers, by_pod_gc: bool, bound: bool) -> RequestView {
+    fn pod_with(
+        phase: PodPhase,
+        containers: Containers,
+        by_pod_gc: bool,
+        bound: bool,
+    ) -> RequestView {
         let mut view = pod("p", "gpu=1");
         view.progress = Progress {
             phase,
@@ -122,7 +129,7 @@ mod tests {
                 SomeNotTerminated,
                 false,
                 true,
-                Some(Gone::Watched),
+                Some(DeletionEvidence::Watched),
                 End::Presumed,
             ),
             (
@@ -130,7 +137,7 @@ mod tests {
                 Unreported,
                 false,
                 false,
-                Some(Gone::Watched),
+                Some(DeletionEvidence::Watched),
                 End::Confirmed,
             ),
             (
@@ -138,7 +145,7 @@ mod tests {
                 Unreported,
                 false,
                 false,
-                Some(Gone::Missed),
+                Some(DeletionEvidence::Missed),
                 End::Presumed,
             ),
             (
@@ -146,32 +153,32 @@ mod tests {
                 AllTerminated,
                 false,
                 true,
-                Some(Gone::Missed),
+                Some(DeletionEvidence::Missed),
                 End::Confirmed,
             ),
         ];
         for (phase, containers, by_pod_gc, bound, gone, expected) in cases {
-            let view = seen(phase, containers, by_pod_gc, bound);
-            assert_eq!(judge(&view, gone), expected, "{view:?} gone {gone:?}");
+            let view = pod_with(phase, containers, by_pod_gc, bound);
+            assert_eq!(classify(&view, gone), expected, "{view:?} gone {gone:?}");
         }
     }
 
     #[test]
     fn a_pod_that_is_deleted_before_it_has_a_node_will_never_run() {
         let deleted = |bound: bool, opened: bool| {
-            let mut view = seen(PodPhase::Live, Containers::Unreported, false, bound);
+            let mut view = pod_with(PodPhase::Live, Containers::Unreported, false, bound);
             view.deleting = true;
             if opened {
                 view.gates.ours = None;
             }
             view
         };
-        assert_eq!(judge(&deleted(false, true), None), End::Confirmed);
+        assert_eq!(classify(&deleted(false, true), None), End::Confirmed);
         // The patch that opens the gate may be in flight, so the attempt must be raised first.
-        assert_eq!(judge(&deleted(false, false), None), End::Live);
-        assert_eq!(judge(&deleted(true, true), None), End::Live);
-        let missed = Some(Gone::Missed);
-        assert_eq!(judge(&deleted(false, false), missed), End::Confirmed);
-        assert_eq!(judge(&deleted(true, true), missed), End::Presumed);
+        assert_eq!(classify(&deleted(false, false), None), End::Live);
+        assert_eq!(classify(&deleted(true, true), None), End::Live);
+        let missed = Some(DeletionEvidence::Missed);
+        assert_eq!(classify(&deleted(false, false), missed), End::Confirmed);
+        assert_eq!(classify(&deleted(true, true), missed), End::Presumed);
     }
 }

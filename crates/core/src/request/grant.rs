@@ -8,18 +8,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::abort::Why;
+use super::abort::AbortReason;
 use super::linger::Linger;
-use super::plan::{Item, Plan};
-use super::sending::{Sending, Sent};
+use super::plan::{Plan, PlanEntry};
+use super::sending::{PatchRetry, PatchState};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
 use crate::data::{
     Amount, Attempt, ClaimAction, ClaimView, GrantedLease, Lease, LimitKey, Micros, OpenGate,
     ReleasePolicy, RequestAction, ReusePurpose, Token, Uid,
 };
-use crate::limit::{Limit, NewLease, Shown};
-use crate::queue::{Context, Place, ShapeId};
+use crate::limit::{ConfirmedState, Limit, NewLease};
+use crate::queue::{Context, QueueState, ShapeId};
 
 impl Request {
     /// Starts a grant by queueing a lease on every limit of the shape. The caller has checked the
@@ -31,17 +31,17 @@ impl Request {
         let terms = self.terms_for(shape, context);
         let purpose = self.view.claim.as_ref().and_then(ClaimView::purpose);
         let purpose = purpose.filter(|it| *it == ReusePurpose::Takeover || context.claims.reuse);
-        let mut items = BTreeMap::new();
+        let mut entries = BTreeMap::new();
         for (key, amount) in &shape.demand {
             let amount = *amount;
-            let item = match context.limits.existing(key) {
+            let entry = match context.limits.existing(key) {
                 None => {
-                    actions.push(Action::Confirm(key.clone()));
-                    Item::Absent { confirmed: false }
+                    actions.push(Action::ConfirmFresh(key.clone()));
+                    PlanEntry::Absent { confirmed: false }
                 }
                 Some(limit) if limit.is_disabled() => {
-                    actions.push(Action::OpenUp(key.clone()));
-                    Item::Open {
+                    actions.push(Action::MarkOpen(key.clone()));
+                    PlanEntry::Open {
                         amount,
                         confirmed: false,
                     }
@@ -51,7 +51,7 @@ impl Request {
                     if durable.is_some() || limit.may_write(self.uid()) {
                         // This lease was already counted, so more capacity is free than the pass
                         // assumes.
-                        actions.push(Action::Look(key.clone()));
+                        actions.push(Action::EnqueueLimit(key.clone()));
                     } else {
                         let lease = Lease {
                             linger: Linger::for_grant(terms, amount, limit).encode(),
@@ -61,28 +61,28 @@ impl Request {
                             reuse: purpose,
                             ..NewLease::of(lease)
                         };
-                        actions.push(Action::Take(key.clone(), new));
+                        actions.push(Action::QueueLease(key.clone(), new));
                     }
-                    Item::Lease { amount, durable }
+                    PlanEntry::Lease { amount, durable }
                 }
             };
-            items.insert(key.clone(), item);
+            entries.insert(key.clone(), entry);
         }
         // If all leases are queued, the request is reconciled again when they become durable or are
         // dropped.
-        let is_queued = |item: &Item| matches!(item, Item::Lease { durable: None, .. });
-        let waits = !items.is_empty() && items.values().all(is_queued);
+        let is_queued = |entry: &PlanEntry| matches!(entry, PlanEntry::Lease { durable: None, .. });
+        let all_queued = !entries.is_empty() && entries.values().all(is_queued);
         self.phase = Phase::Acquiring(Plan {
             attempt,
             text: Arc::clone(&self.view.text),
             labels: self.worker_labels.clone(),
-            items,
+            entries,
             terms,
         });
         self.retry_after = None;
-        actions.push(Action::Start(id));
-        if !waits {
-            actions.push(Action::Again);
+        actions.push(Action::StartGrant(id));
+        if !all_queued {
+            actions.push(Action::Requeue);
         }
     }
 
@@ -118,32 +118,32 @@ impl Request {
             return false;
         };
         let terms = self.terms_for(shape, context);
-        let is_part = self.held.iter().all(|key| {
+        let leases_match = self.held.iter().all(|key| {
             let limit = context.limits.get(key);
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
             limit.zip(lease).is_some_and(|(limit, lease)| {
                 // A Job that was started manually and then suspended was never granted its slots,
                 // so it waits like a new one.
-                let was_told = !self.is_job() || lease.token != Token(0);
-                was_told
+                let was_granted = !self.is_job() || lease.token != Token(0);
+                was_granted
                     && Some(lease.attempt) == self.view.attempt
                     && shape.demand.get(key) == Some(&lease.amount)
                     && lease.linger == Linger::for_grant(terms, lease.amount, limit).encode()
             })
         });
-        let has_room = |(key, amount): (&LimitKey, &Amount)| {
+        let has_capacity = |(key, amount): (&LimitKey, &Amount)| {
             let limit = context.limits.existing(key);
             self.held.contains(key)
                 || limit.is_none_or(|limit| {
                     limit.is_disabled()
                         || limit.free(context.now.tick) >= amount.units()
                             && limit.share_left(&shape.namespace) >= amount.held()
-                            && limit.lease_room() > 0
+                            && limit.lease_capacity_left() > 0
                 })
         };
-        is_part
+        leases_match
             && context.obstacle(shape, Some(self.uid())).is_none()
-            && shape.demand.iter().all(has_room)
+            && shape.demand.iter().all(has_capacity)
     }
 
     /// Resumes a grant that an earlier leader started.
@@ -152,84 +152,89 @@ impl Request {
         // The request may have reserved slots that other requests are waiting for.
         let shape = context.queues.shape(id);
         let keys = shape.into_iter().flat_map(|shape| shape.demand.keys());
-        actions.extend(keys.cloned().map(Action::Look));
+        actions.extend(keys.cloned().map(Action::EnqueueLimit));
     }
 
     /// Advances the grant in progress if its inputs still hold, and stops it otherwise.
-    pub(super) fn go_on_granting(&mut self, context: &Context, actions: &mut Actions) {
-        self.note_durable(context, actions);
+    pub(super) fn continue_grant(&mut self, context: &Context, actions: &mut Actions) {
+        self.update_durable(context, actions);
         let Some(plan) = self.plan() else { return };
         if self.view.attempt != Some(plan.attempt) {
             // Another writer raised the attempt (another controller, or the admission policy after
             // an edit), which invalidates the plan.
             self.cancel_queued(actions);
             self.phase = Phase::Waiting;
-            actions.push(Action::Again);
+            actions.push(Action::Requeue);
             return;
         }
-        let shape = self.place.shape().and_then(|id| context.queues.shape(id));
+        let shape = self
+            .queue_state
+            .shape()
+            .and_then(|id| context.queues.shape(id));
         let is_same = self.view.text == plan.text && shape.is_some_and(|it| plan.matches(it));
-        let why = if self.view.deleting {
-            Some(Why::Deleting)
+        let reason = if self.view.deleting {
+            Some(AbortReason::Deleting)
         } else if !is_same {
-            Some(Why::Edited)
+            Some(AbortReason::Edited)
         } else if !plan.is_backed(self.uid(), context) {
-            Some(Why::LostFit)
+            Some(AbortReason::NoLongerFits)
         } else if self.timed_out(context) {
-            Some(Why::TimedOut)
+            Some(AbortReason::TimedOut)
         } else {
             None
         };
-        match why {
-            Some(why) => self.stop(why, context, actions),
+        match reason {
+            Some(reason) => self.stop(reason, context, actions),
             None => self.advance(context, actions),
         }
     }
 
     /// Marks the plan's leases that appear in an acknowledged status as durable, and requests any
     /// outstanding live reads.
-    fn note_durable(&mut self, context: &Context, actions: &mut Actions) {
+    fn update_durable(&mut self, context: &Context, actions: &mut Actions) {
         let uid = self.view.uid.clone();
         let Some(plan) = self.plan_mut() else { return };
-        for (key, item) in &mut plan.items {
+        for (key, entry) in &mut plan.entries {
             let Some(limit) = context.limits.get(key) else {
                 continue;
             };
-            match item {
-                Item::Lease { amount, durable } if durable.is_none() => {
+            match entry {
+                PlanEntry::Lease { amount, durable } if durable.is_none() => {
                     let lease = limit.lease(&uid).filter(|lease| {
                         lease.attempt == plan.attempt
                             && lease.amount == *amount
-                            && !limit.is_leaving(&uid)
+                            && !limit.is_releasing(&uid)
                     });
-                    let of = limit.object().map(|seen| seen.uid.clone());
-                    *durable = of.zip(lease.map(|lease| lease.token));
+                    let limit_uid = limit.object().map(|object| object.uid.clone());
+                    *durable = limit_uid.zip(lease.map(|lease| lease.token));
                 }
-                Item::Open {
+                PlanEntry::Open {
                     confirmed: false, ..
                 }
-                | Item::Absent { confirmed: false }
+                | PlanEntry::Absent { confirmed: false }
                     if limit.is_open() || !limit.exists() =>
                 {
-                    actions.push(Action::StillConfirm(key.clone()));
+                    actions.push(Action::ConfirmOnce(key.clone()));
                 }
-                Item::Lease { .. } | Item::Open { .. } | Item::Absent { .. } => {}
+                PlanEntry::Lease { .. } | PlanEntry::Open { .. } | PlanEntry::Absent { .. } => {}
             }
         }
     }
 
     /// Records the state of a limit that a live read has confirmed for this request.
-    pub(crate) fn limit_confirmed(&mut self, key: &LimitKey, shown: Shown) {
+    pub(crate) fn on_limit_confirmed(&mut self, key: &LimitKey, state: ConfirmedState) {
         if let Phase::Aborting(abort) = &mut self.phase {
             abort.unconfirmed.remove(key);
         }
         if self.is_claim() && !self.view.is_gate_open() {
             self.claim.confirmed.insert(key.clone());
         }
-        let item = self.plan_mut().and_then(|plan| plan.items.get_mut(key));
-        match (item, shown) {
-            (Some(Item::Open { confirmed, .. }), Shown::Present { open }) => *confirmed = open,
-            (Some(Item::Absent { confirmed }), Shown::Absent) => *confirmed = true,
+        let entry = self.plan_mut().and_then(|plan| plan.entries.get_mut(key));
+        match (entry, state) {
+            (Some(PlanEntry::Open { confirmed, .. }), ConfirmedState::Present { open }) => {
+                *confirmed = open
+            }
+            (Some(PlanEntry::Absent { confirmed }), ConfirmedState::Absent) => *confirmed = true,
             (Some(_) | None, _) => {}
         }
     }
@@ -243,29 +248,29 @@ impl Request {
                 return;
             }
             if let Phase::Acquiring(plan) = std::mem::replace(&mut self.phase, Phase::Waiting) {
-                self.phase = Phase::OpeningGate(plan, Sending::new(now));
+                self.phase = Phase::OpeningGate(plan, PatchRetry::new(now));
             }
         }
-        let Phase::OpeningGate(_, sending) = &mut self.phase else {
+        let Phase::OpeningGate(_, retry) = &mut self.phase else {
             return;
         };
-        let patience = match sending.refused {
+        let timeout = match retry.rejected {
             true => OPEN_GATE_REFUSED_FOR,
             false => OPEN_GATE_UNANSWERED_FOR,
         };
-        let given_up_at = sending.failing_since.map(|it| it.after(patience));
-        if given_up_at.is_some_and(|at| at <= now) && sending.state != Sent::Flying {
-            self.stop(Why::OpeningRefused, context, actions);
+        let deadline = retry.failing_since.map(|it| it.after(timeout));
+        if deadline.is_some_and(|at| at <= now) && retry.state != PatchState::InFlight {
+            self.stop(AbortReason::GateRejected, context, actions);
             return;
         }
-        match sending.state {
-            Sent::Flying => {}
-            Sent::Doubtful => self.want_read(context, actions),
-            Sent::Due(at) if at > now => {
-                actions.push(Action::WakeAt(given_up_at.map_or(at, |end| end.min(at))));
+        match retry.state {
+            PatchState::InFlight => {}
+            PatchState::InDoubt => self.request_read(context, actions),
+            PatchState::Due(at) if at > now => {
+                actions.push(Action::WakeAt(deadline.map_or(at, |end| end.min(at))));
             }
-            Sent::Due(_) => {
-                sending.state = Sent::Flying;
+            PatchState::Due(_) => {
+                retry.state = PatchState::InFlight;
                 self.open_gate(context, actions);
             }
         }
@@ -276,21 +281,21 @@ impl Request {
         let Phase::OpeningGate(plan, _) = &self.phase else {
             return;
         };
-        let mut leases = Vec::with_capacity(plan.items.len());
+        let mut leases = Vec::with_capacity(plan.entries.len());
         let (mut needs_proof, mut vanishes_unproven) = (false, false);
         // A limit that grants without a lease now may start counting later, so a claim with such a
         // limit is single-use.
-        let keys = plan.items.keys();
+        let keys = plan.entries.keys();
         let held = keys.map(|key| context.limits.get(key)?.lease(self.uid()));
         let uses = |lease: Option<&Lease>| lease.map_or(1, |lease| lease.uses);
         let uses = held.clone().map(uses).min().unwrap_or(1);
-        let comes_back = held.flatten().find_map(|lease| lease.comes_back);
-        for (key, item) in &plan.items {
+        let refill = held.flatten().find_map(|lease| lease.comes_back);
+        for (key, entry) in &plan.entries {
             let limit = context.limits.get(key);
-            let seen = limit.and_then(Limit::object);
-            let (amount, limit_uid, token) = match (item, seen) {
+            let object = limit.and_then(Limit::object);
+            let (amount, limit_uid, token) = match (entry, object) {
                 (
-                    Item::Lease {
+                    PlanEntry::Lease {
                         amount,
                         durable: Some((limit_uid, token)),
                     },
@@ -298,8 +303,13 @@ impl Request {
                 ) => (*amount, limit_uid.clone(), *token),
                 // The pod is not counted now. Record the limit anyway, so that the pod is adopted
                 // once the limit is no longer `Disabled`.
-                (Item::Open { amount, .. }, Some(seen)) => (*amount, seen.uid.clone(), Token(0)),
-                (Item::Lease { .. } | Item::Open { .. } | Item::Absent { .. }, _) => continue,
+                (PlanEntry::Open { amount, .. }, Some(object)) => {
+                    (*amount, object.uid.clone(), Token(0))
+                }
+                (
+                    PlanEntry::Lease { .. } | PlanEntry::Open { .. } | PlanEntry::Absent { .. },
+                    _,
+                ) => continue,
             };
             let is_rate = amount.is_rate();
             if is_rate && plan.terms.is_none() {
@@ -318,13 +328,14 @@ impl Request {
                 lease.is_some_and(|lease| Linger::of(lease) == Linger::VanishesTerminated);
             let policy = limit.and_then(Limit::spec).map(|spec| spec.release);
             let is_pod = !self.is_claim() && !self.is_job();
-            let asks = policy == Some(ReleasePolicy::Confirmed) && !is_rate && !self.is_job();
-            needs_proof |= asks || is_flagged && is_pod;
-            vanishes_unproven |= asks && !is_flagged;
+            let requires_proof =
+                policy == Some(ReleasePolicy::Confirmed) && !is_rate && !self.is_job();
+            needs_proof |= requires_proof || is_flagged && is_pod;
+            vanishes_unproven |= requires_proof && !is_flagged;
         }
         let attempt = plan.attempt;
         let action = if let Some(terms) = plan.terms {
-            self.note_open_gate_sent(terms, context);
+            self.on_open_gate_sent(terms, context);
             RequestAction::Claim(ClaimAction::Grant {
                 attempt,
                 leases,
@@ -332,7 +343,7 @@ impl Request {
                 at: context.now.server,
                 uses,
                 copies: self.copies(),
-                comes_back,
+                comes_back: refill,
             })
         } else {
             let adds_finalizer = needs_proof && !self.view.finalizer;
@@ -351,16 +362,16 @@ impl Request {
     /// Cancels the leases queued for the current plan.
     pub(crate) fn cancel_queued(&self, actions: &mut Actions) {
         let plan = self.plan().into_iter();
-        let keys = plan.flat_map(|plan| plan.items.keys());
+        let keys = plan.flat_map(|plan| plan.entries.keys());
         actions.extend(keys.cloned().map(Action::Cancel));
     }
 
     /// Returns the queue state for a request that is not queued: granting if it has a plan, and
     /// ineligible otherwise.
-    pub(crate) fn place_for(&self, id: ShapeId) -> Place {
+    pub(crate) fn queue_state_for(&self, id: ShapeId) -> QueueState {
         match self.plan() {
-            Some(_) => Place::Granting(id),
-            None => Place::Ineligible(id, crate::messages::Cause::Unsettled),
+            Some(_) => QueueState::Granting(id),
+            None => QueueState::Ineligible(id, crate::messages::Cause::Unsettled),
         }
     }
 }

@@ -13,20 +13,20 @@
 
 use std::sync::Arc;
 
-use super::end::{Gone, judge};
+use super::end::{DeletionEvidence, classify};
 use super::linger::Linger;
-use super::{Action, Actions, Ground, Phase, Release, Request};
+use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
 use crate::data::bounds::{NODE_CHECK_EVERY, NOTICE_AFTER, RECHECK_EVERY, REFUSED_SETTLE};
 use crate::data::{
     Containers, End, Lease, LimitKey, ReleasePolicy, RequestAction, RequestText, Span, Tick,
 };
 use crate::limit::Limit;
-use crate::messages::Notice;
-use crate::queue::{Context, Place};
+use crate::messages::EventMessage;
+use crate::queue::{Context, QueueState};
 
 /// When a lease may be released.
-enum Free {
-    Now(Ground),
+enum ReleaseTime {
+    Now(ReleaseReason),
     At(Tick),
     /// Only after proof of termination, or by an operator.
     OnProof,
@@ -34,32 +34,34 @@ enum Free {
 
 impl Request {
     /// Returns when this terminated holder's lease on `limit` may be released.
-    fn when_free(&self, end: End, limit: &Limit, lease: &Lease, now: Tick) -> Free {
+    fn release_time(&self, end: End, limit: &Limit, lease: &Lease, now: Tick) -> ReleaseTime {
         let is_rate = lease.amount.is_rate();
         match end {
-            _ if is_rate => Free::Now(Ground::Rate),
-            _ if limit.is_released(self.uid()) => Free::Now(Ground::Forced),
-            End::Live => Free::OnProof,
-            End::Confirmed => Free::Now(Ground::Confirmed),
-            End::Presumed if self.node_out || self.vanished_ended(lease) => {
-                Free::Now(Ground::Confirmed)
+            _ if is_rate => ReleaseTime::Now(ReleaseReason::Rate),
+            _ if limit.is_released(self.uid()) => ReleaseTime::Now(ReleaseReason::Forced),
+            End::Live => ReleaseTime::OnProof,
+            End::Confirmed => ReleaseTime::Now(ReleaseReason::Confirmed),
+            End::Presumed if self.node_out_of_service || self.vanished_after_termination(lease) => {
+                ReleaseTime::Now(ReleaseReason::Confirmed)
             }
             End::Presumed => match self.settles_at(limit) {
-                None => Free::OnProof,
-                Some(at) if at > now => Free::At(at),
+                None => ReleaseTime::OnProof,
+                Some(at) if at > now => ReleaseTime::At(at),
                 // The kubelet rejected the pod, or no pod of the Job remains.
-                Some(_) if self.was_refused() || self.is_job() => Free::Now(Ground::Confirmed),
-                Some(_) => Free::Now(Ground::Presumed),
+                Some(_) if self.was_rejected_by_kubelet() || self.is_job() => {
+                    ReleaseTime::Now(ReleaseReason::Confirmed)
+                }
+                Some(_) => ReleaseTime::Now(ReleaseReason::Presumed),
             },
         }
     }
 
     /// Returns `true` if the pod was deleted unobserved, and its lease records that our finalizer
     /// retained it until its termination was confirmed.
-    fn vanished_ended(&self, lease: &Lease) -> bool {
+    fn vanished_after_termination(&self, lease: &Lease) -> bool {
         !self.is_claim()
             && Linger::of(lease) == Linger::VanishesTerminated
-            && self.presence.gone() == Some(Gone::Missed)
+            && self.presence.gone() == Some(DeletionEvidence::Missed)
     }
 
     /// Returns when the settling time of `limit` elapses for this holder, or `None` if only proof
@@ -75,29 +77,29 @@ impl Request {
         let lease = limit.lease(self.uid());
         let written = lease.and_then(|lease| lease.linger);
         // The time in the lease applies only if nothing else is known about the holder.
-        let left = written.filter(|_| self.is_unresolved());
+        let remaining = written.filter(|_| self.is_unresolved());
         let policy = limit.spec().map(|spec| spec.release);
         let settle = match (&self.view.claim, policy) {
-            (Some(claim), _) if !self.is_unresolved() || left.is_some() => {
-                self.claim_settle(claim, limit, written)
+            (Some(claim), _) if !self.is_unresolved() || remaining.is_some() => {
+                self.claim_settling_time(claim, limit, written)
             }
             (_, Some(ReleasePolicy::Presumed { settle })) => {
-                let shorter = left.into_iter().chain(self.refused_settle());
+                let shorter = remaining.into_iter().chain(self.rejected_settling_time());
                 shorter.fold(settle, Span::min)
             }
-            (_, Some(ReleasePolicy::Confirmed)) => self.refused_settle()?,
+            (_, Some(ReleasePolicy::Confirmed)) => self.rejected_settling_time()?,
             (_, None) => return None,
         };
         Some(self.presumed_since?.after(settle))
     }
 
     /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
-    fn was_refused(&self) -> bool {
+    fn was_rejected_by_kubelet(&self) -> bool {
         self.view.progress.containers == Containers::Refused
     }
 
-    fn refused_settle(&self) -> Option<Span> {
-        self.was_refused().then_some(REFUSED_SETTLE)
+    fn rejected_settling_time(&self) -> Option<Span> {
+        self.was_rejected_by_kubelet().then_some(REFUSED_SETTLE)
     }
 
     /// Returns `true` if the holder was, or may have been, granted this lease.
@@ -109,8 +111,9 @@ impl Request {
             return lease.attempt >= granted.attempt;
         }
         let is_void = self.view.attempt.is_some_and(|it| lease.attempt < it);
-        let never_told = !self.view.is_gate_open() && self.presence.gone() == Some(Gone::Watched);
-        !is_void && !never_told
+        let never_granted =
+            !self.view.is_gate_open() && self.presence.gone() == Some(DeletionEvidence::Watched);
+        !is_void && !never_granted
     }
 
     /// Iterates over the request's durable leases and their limits.
@@ -124,9 +127,9 @@ impl Request {
         })
     }
 
-    fn give_back(&self, key: &LimitKey, lease: &Lease, ground: Ground) -> Action {
+    fn release_action(&self, key: &LimitKey, lease: &Lease, reason: ReleaseReason) -> Action {
         let used = self.has_used(lease);
-        Action::GiveBack(key.clone(), Release { ground, used })
+        Action::Release(key.clone(), Release { reason, used })
     }
 
     /// Handles a request that is gone or has terminated: cancels its grant and frees its slots.
@@ -140,14 +143,14 @@ impl Request {
     /// Handles a request whose gate is open. It holds its slots even if another controller or a
     /// user opened the gate.
     pub(super) fn hold(&mut self, end: End, context: &Context, actions: &mut Actions) {
-        let is_told_now = matches!(self.phase, Phase::OpeningGate(..));
+        let is_just_granted = matches!(self.phase, Phase::OpeningGate(..));
         if let Some(plan) = self.plan() {
             // Another controller may have opened the gate while leases were still being written.
             let queued = |key: &&LimitKey| {
                 let limit = context.limits.get(key);
                 limit.is_some_and(|it| it.has_queued(self.uid()) || it.may_write(self.uid()))
             };
-            for key in plan.items.keys().filter(queued) {
+            for key in plan.entries.keys().filter(queued) {
                 actions.push(Action::Void(key.clone()));
             }
         }
@@ -156,14 +159,14 @@ impl Request {
         if end == End::Live {
             self.held_since.get_or_insert(context.now.tick);
         }
-        if is_told_now {
-            self.note_grant(context, actions);
+        if is_just_granted {
+            self.on_granted(context, actions);
         }
-        self.note_late_edit(actions);
-        self.note_suspension(actions);
-        self.note_lack_of_pods(context, actions);
+        self.report_late_edit(actions);
+        self.report_suspension(actions);
+        self.report_no_pods(context, actions);
         if end != End::Live {
-            self.name_held(context, actions);
+            self.register_held(context, actions);
             self.free_slots(end, context, actions);
             return;
         }
@@ -171,7 +174,9 @@ impl Request {
         // used.
         let leases = self.leases(context);
         let rates = leases.filter(|(_, _, lease)| lease.amount.is_rate());
-        actions.extend(rates.map(|(key, _, lease)| self.give_back(key, lease, Ground::Rate)));
+        actions.extend(
+            rates.map(|(key, _, lease)| self.release_action(key, lease, ReleaseReason::Rate)),
+        );
         if self.is_claim() {
             // A claim is revoked before its slots are freed, even if an operator releases them.
             self.check_lease(context, actions);
@@ -187,9 +192,9 @@ impl Request {
         if matches!(self.phase, Phase::Held) {
             return;
         }
-        actions.push(Action::FreeRecount);
-        if self.place != Place::NotWaiting {
-            actions.push(Action::Move(Place::NotWaiting));
+        actions.push(Action::UnblockRecount);
+        if self.queue_state != QueueState::NotWaiting {
+            actions.push(Action::SetQueueState(QueueState::NotWaiting));
         }
         self.resolved_from = None;
     }
@@ -197,20 +202,20 @@ impl Request {
     /// Frees a terminated holder's slots, as far as each limit's release policy currently allows.
     fn free_slots(&mut self, end: End, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
-        self.give_up_all_doubtful(context, actions);
+        self.cancel_all_tentative(context, actions);
         if end == End::Presumed {
             self.presumed_since.get_or_insert(now);
         }
         let (mut needs_proof, mut settles) = (false, false);
         for (key, limit, lease) in self.leases(context) {
-            match self.when_free(end, limit, lease, now) {
-                Free::Now(ground) => actions.push(self.give_back(key, lease, ground)),
-                Free::At(at) if self.is_unresolved() => {
+            match self.release_time(end, limit, lease, now) {
+                ReleaseTime::Now(reason) => actions.push(self.release_action(key, lease, reason)),
+                ReleaseTime::At(at) if self.is_unresolved() => {
                     actions.push(Action::WakeAt(at));
                     actions.push(Action::SettleUntil(key.clone(), at));
                 }
-                Free::At(_) => settles = true,
-                Free::OnProof => needs_proof = true,
+                ReleaseTime::At(_) => settles = true,
+                ReleaseTime::OnProof => needs_proof = true,
             }
         }
         if needs_proof || settles {
@@ -219,7 +224,7 @@ impl Request {
             actions.extend(soonest.filter(|at| *at > now).map(Action::WakeAt));
         }
         if needs_proof
-            && !self.node_out
+            && !self.node_out_of_service
             && let Some(node) = &self.view.node
         {
             actions.push(Action::WakeAt(now.after(NODE_CHECK_EVERY)));
@@ -233,16 +238,18 @@ impl Request {
     pub(super) fn free_if_released(&self, context: &Context, actions: &mut Actions) {
         let leases = self.leases(context);
         let released = leases.filter(|(_, limit, _)| limit.is_released(self.uid()));
-        actions.extend(released.map(|(key, _, lease)| self.give_back(key, lease, Ground::Forced)));
+        actions.extend(
+            released.map(|(key, _, lease)| self.release_action(key, lease, ReleaseReason::Forced)),
+        );
     }
 
     /// Reads an unresolved holder live, to find out whether its pod or claim still exists.
-    pub(super) fn look_for_holder(&self, context: &Context, actions: &mut Actions) {
+    pub(super) fn read_holder(&self, context: &Context, actions: &mut Actions) {
         // A claim is revoked before its slots are freed, so first find out whether it still exists.
         if !self.is_claim() {
             self.free_if_released(context, actions);
         }
-        self.want_read(context, actions);
+        self.request_read(context, actions);
     }
 
     /// Removes our finalizer and forgets the request, once it holds nothing.
@@ -254,15 +261,15 @@ impl Request {
             self.finish_claim(context, actions);
             return;
         }
-        if let Some(at) = self.believed_until(context) {
+        if let Some(at) = self.may_hold_until(context) {
             actions.push(Action::WakeAt(at));
             return;
         }
         if !self.presence.is_gone() {
             // All slots were freed, on proof or by an operator, so no further proof is needed.
-            let end = judge(&self.view, None);
+            let end = classify(&self.view, None);
             if self.view.finalizer {
-                let wanted = end == End::Presumed && self.may_ask_for_proof(context);
+                let wanted = end == End::Presumed && self.may_require_proof(context);
                 if end != End::Live && !wanted && !self.lags_behind_record(context, actions) {
                     let finalizers = Arc::clone(&self.view.finalizers);
                     self.side_patch(
@@ -282,7 +289,7 @@ impl Request {
 
     /// Returns `true` if an in-flight status write may still create a lease for this request.
     pub(super) fn may_get_lease(&self, context: &Context) -> bool {
-        let keys = self.named.iter().chain(&self.held);
+        let keys = self.referenced.iter().chain(&self.held);
         let mut limits = keys.filter_map(|key| context.limits.get(key));
         limits.any(|limit| limit.may_write(self.uid()))
     }
@@ -290,7 +297,7 @@ impl Request {
     /// Returns `true` if a limit in the grant record may still need to count this holder, because
     /// it is being recounted, or was deleted and may be re-created. A pod that is being deleted
     /// does not wait for a deleted limit.
-    fn may_ask_for_proof(&self, context: &Context) -> bool {
+    fn may_require_proof(&self, context: &Context) -> bool {
         let granted = self.view.granted.iter();
         let leases = granted.flat_map(|it| it.leases.iter());
         let mut held = leases.filter(|it| !it.amount.is_rate());
@@ -310,13 +317,13 @@ impl Request {
         let mut lags = false;
         let granted = self.view.granted.iter();
         for lease in granted.flat_map(|granted| granted.leases.iter()) {
-            let token = lease.token.believed(context.latest);
+            let token = lease.token.if_plausible(context.latest);
             let Some(limit) = context.limits.get(&lease.limit) else {
                 continue;
             };
             let same = limit.object().is_some_and(|it| it.uid == lease.limit_uid);
             if same && limit.status().is_none_or(|it| it.last_token < token) {
-                actions.push(Action::Doubt(lease.limit.clone()));
+                actions.push(Action::MarkStale(lease.limit.clone()));
                 lags = true;
             }
         }
@@ -328,18 +335,18 @@ impl Request {
 
     /// Counts a grant whose gate just opened. Emits an event if an earlier event reported that the
     /// request was waiting.
-    fn note_grant(&self, context: &Context, actions: &mut Actions) {
+    fn on_granted(&self, context: &Context, actions: &mut Actions) {
         let waited = context.now.server.since(self.view.arrival);
         actions.push(Action::Granted(waited));
         let seen_for = context.now.tick.since(self.first_seen);
-        if seen_for >= NOTICE_AFTER && self.told.is_some() {
-            let news = Notice::Granted(self.view.kind(), waited.0 / 1000);
-            actions.push(Action::Tell(news));
+        if seen_for >= NOTICE_AFTER && self.reported_cause.is_some() {
+            let event = EventMessage::Granted(self.view.kind(), waited.0 / 1000);
+            actions.push(Action::Emit(event));
         }
     }
 
     /// Emits an event if the request is edited after its grant, because the edit has no effect.
-    fn note_late_edit(&mut self, actions: &mut Actions) {
+    fn report_late_edit(&mut self, actions: &mut Actions) {
         let text = match self.view.text.attempt {
             None => Arc::clone(&self.view.text),
             Some(_) => Arc::new(RequestText {
@@ -347,9 +354,9 @@ impl Request {
                 ..(*self.view.text).clone()
             }),
         };
-        let settled = self.settled_text.replace(Arc::clone(&text));
+        let settled = self.granted_text.replace(Arc::clone(&text));
         if settled.is_some_and(|settled| settled != text) {
-            actions.push(Action::Tell(Notice::EditedTooLate));
+            actions.push(Action::Emit(EventMessage::EditedTooLate));
         }
     }
 

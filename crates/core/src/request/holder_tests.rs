@@ -113,11 +113,13 @@ fn a_finalizer_stays_while_the_limit_may_hold_a_lease_that_was_not_seen_yet() {
 
 #[test]
 fn a_finalizer_stays_while_the_lease_is_there() {
-    let asked = effects(licence(4, 7, vec![lease(None)]));
-    assert!(!strips(&asked), "{asked:?}");
+    let emitted = effects(licence(4, 7, vec![lease(None)]));
+    assert!(!strips(&emitted), "{emitted:?}");
     assert!(
-        asked.iter().any(|it| matches!(it, Effect::WriteStatus(_))),
-        "{asked:?}"
+        emitted
+            .iter()
+            .any(|it| matches!(it, Effect::WriteStatus(_))),
+        "{emitted:?}"
     );
 }
 
@@ -177,8 +179,8 @@ fn a_lease_can_say_that_its_vanished_pod_had_ended() {
 fn slots_kept_for_a_pod_that_may_run_are_free_once_it_asks_for_others() {
     let mut ledger = follower();
     // The gate was opened manually, so only the annotations specify what the pod holds.
-    let runs = |version, asks: &str| {
-        let mut view = pod("a", asks);
+    let runs = |version, slots: &str| {
+        let mut view = pod("a", slots);
         view.version = Version(version);
         view.gates.ours = None;
         Command::RequestSeen(Box::new(view))

@@ -7,35 +7,35 @@
 //!
 //! Tested in `tests/scenarios`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
 
-use super::end::Gone;
+use super::end::DeletionEvidence;
 use super::live_read::LiveRead;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_PODS_PATIENCE};
 use crate::data::{
     Amount, Effect, LimitKey, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick,
 };
-use crate::messages::{Cause, Notice};
+use crate::messages::{Cause, EventMessage};
 use crate::queue::Context;
 
 /// In-memory state for a Job, with times on this process's clock.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct JobWatch {
+pub(super) struct JobObservations {
     /// The schedule for listing the pods of a deleted Job.
     pod_list: LiveRead,
     /// Whether an event has reported that the Job is suspended while holding slots.
-    suspension_told: bool,
+    suspension_reported: bool,
     /// When the Job was first observed holding slots without a pod.
     podless_since: Option<Tick>,
     /// Whether an event has reported that the Job has no pod.
-    lack_told: bool,
+    no_pods_reported: bool,
     /// Whether an event has reported that the API server rejected the patch to fail the Job.
-    refusal_told: bool,
+    rejection_reported: bool,
 }
 
 /// Returns `true` if pods may outlive this deleted object. A Job that was observed waiting until
 /// its deletion never had pods, and a finished Job has none left.
-pub(super) fn may_leave_pods(view: &RequestView, evidence: Gone) -> bool {
-    let never_started = evidence == Gone::Watched && !view.is_gate_open();
+pub(super) fn may_leave_pods(view: &RequestView, evidence: DeletionEvidence) -> bool {
+    let never_started = evidence == DeletionEvidence::Watched && !view.is_gate_open();
     view.job.is_some() && !never_started && view.progress.phase != PodPhase::Terminal
 }
 
@@ -50,14 +50,14 @@ impl Request {
         if !self.is_unresolved() {
             self.adopt_if_uncounted(context, actions);
         }
-        self.want_pods(context, actions);
+        self.request_pod_list(context, actions);
     }
 
     /// Requests a list of the Job's pods as soon as the schedule allows.
-    pub(super) fn want_pods(&mut self, context: &Context, actions: &mut Actions) {
+    pub(super) fn request_pod_list(&mut self, context: &Context, actions: &mut Actions) {
         if self.job.pod_list.poll_ready(context.now.tick, actions) {
             self.job.pod_list.start();
-            actions.push(Action::Outside(Effect::ReadJobPods {
+            actions.push(Action::Effect(Effect::ReadJobPods {
                 job: self.view.uid.clone(),
                 namespace: self.view.namespace.clone(),
             }));
@@ -66,7 +66,7 @@ impl Request {
 
     /// Handles a list of the Job's pods. `running` is whether any may still be running, or `None`
     /// if the list failed.
-    pub(crate) fn job_pods_read(&mut self, running: Option<bool>, now: Tick) {
+    pub(crate) fn on_job_pods_read(&mut self, running: Option<bool>, now: Tick) {
         let Some(running) = running else {
             self.job.pod_list.fail(&self.view.uid, now);
             return;
@@ -80,30 +80,30 @@ impl Request {
     /// Returns a cause if one of the Job's limits requires proof of termination. A whole Job cannot
     /// provide that, because its conditions also count pods on lost nodes as terminated.
     pub(super) fn lacks_proof(&self, context: &Context) -> Option<Cause> {
-        let id = self.place.shape().filter(|_| self.is_job())?;
+        let id = self.queue_state.shape().filter(|_| self.is_job())?;
         let mut demand = context.queues.shape(id)?.demand.iter();
-        let asks = |(key, amount): &(&LimitKey, &Amount)| {
+        let requires_proof = |(key, amount): &(&LimitKey, &Amount)| {
             let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
             let policy = limit.and_then(|limit| limit.spec()).map(|it| it.release);
             policy == Some(ReleasePolicy::Confirmed) && !amount.is_rate()
         };
-        let (key, _) = demand.find(asks)?;
+        let (key, _) = demand.find(requires_proof)?;
         Some(Cause::PodsOnly(key.clone()))
     }
 
     /// Emits an event if a user or another controller suspends the Job while it holds slots,
     /// because it retains them.
-    pub(super) fn note_suspension(&mut self, actions: &mut Actions) {
+    pub(super) fn report_suspension(&mut self, actions: &mut Actions) {
         let suspended = self.view.job.is_some_and(|job| job.suspended);
-        if suspended && !self.job.suspension_told {
-            actions.push(Action::Tell(Notice::Suspended));
+        if suspended && !self.job.suspension_reported {
+            actions.push(Action::Emit(EventMessage::Suspended));
         }
-        self.job.suspension_told = suspended;
+        self.job.suspension_reported = suspended;
     }
 
     /// Emits one event if the Job holds slots but Kubernetes creates no pod. Only the Job
     /// controller knows the cause, so the event points the user there.
-    pub(super) fn note_lack_of_pods(&mut self, context: &Context, actions: &mut Actions) {
+    pub(super) fn report_no_pods(&mut self, context: &Context, actions: &mut Actions) {
         let now = context.now.tick;
         if !self.view.job.is_some_and(|job| job.lacks_pods) {
             self.job.podless_since = None;
@@ -113,16 +113,16 @@ impl Request {
         let at = since.after(JOB_PODS_PATIENCE);
         if at > now {
             actions.push(Action::WakeAt(at));
-        } else if !self.job.lack_told {
-            self.job.lack_told = true;
-            actions.push(Action::Tell(Notice::NoPods));
+        } else if !self.job.no_pods_reported {
+            self.job.no_pods_reported = true;
+            actions.push(Action::Emit(EventMessage::NoPods));
         }
     }
 
     /// Handles the response to the patch that fails the request. A failed pod displays the reason
     /// itself, but a Job needs an event. If the patch is rejected, the Job stays suspended, which
     /// is reported once.
-    pub(super) fn note_fail_answered(
+    pub(super) fn on_fail_response(
         &mut self,
         outcome: &PatchOutcome,
         context: &Context,
@@ -134,11 +134,11 @@ impl Request {
         match outcome {
             PatchOutcome::Applied(_) => {
                 let (cause, message) = self.explain_end(context);
-                actions.push(Action::Tell(Notice::GaveUp(cause, message)));
+                actions.push(Action::Emit(EventMessage::GaveUp(cause, message)));
             }
-            PatchOutcome::Refused(message) if !self.job.refusal_told => {
-                self.job.refusal_told = true;
-                actions.push(Action::Tell(Notice::FailRefused(message.clone())));
+            PatchOutcome::Refused(message) if !self.job.rejection_reported => {
+                self.job.rejection_reported = true;
+                actions.push(Action::Emit(EventMessage::FailRefused(message.clone())));
             }
             PatchOutcome::Refused(_)
             | PatchOutcome::Gone

@@ -7,24 +7,24 @@
 use super::Request;
 use crate::data::{Attempt, ClaimView};
 use crate::messages::Cause;
-use crate::queue::{Came, Context, Subject};
+use crate::queue::{Context, CreationOrder, OnlyLatestKey};
 
 impl Request {
     /// Returns the request's namespace and `only-latest` value, if it has one.
-    pub(crate) fn subject(&self) -> Option<Subject> {
-        let name = self.wants()?.only_latest.clone()?;
+    pub(crate) fn only_latest_key(&self) -> Option<OnlyLatestKey> {
+        let name = self.parsed()?.only_latest.clone()?;
         Some((self.view.namespace.clone(), name))
     }
 
     /// Returns the request's position in creation order. The first observed version reflects that
     /// order only if the watch delivered the creation, or the request has not been modified since.
-    pub(crate) fn came(&self) -> Came {
+    pub(crate) fn creation_order(&self) -> CreationOrder {
         let is_written = |claim: &ClaimView| claim.explained || claim.seq > 0;
         let is_as_created = !self.view.is_gate_open()
             && self.view.attempt == Some(Attempt::Number(0))
             && !self.view.claim.as_ref().is_some_and(is_written);
         let is_certain = self.waited_before.is_none() || is_as_created;
-        Came::new(self.view.arrival, is_certain.then_some(self.first_version))
+        CreationOrder::new(self.view.arrival, is_certain.then_some(self.first_version))
     }
 
     /// Returns `true` if the request has ever been granted.
@@ -33,16 +33,20 @@ impl Request {
     }
 
     /// Returns why a request reached the final attempt.
-    pub(super) fn why_given_up(&self, context: &Context) -> Cause {
-        match self.is_outdated(context) {
+    pub(super) fn final_cause(&self, context: &Context) -> Cause {
+        match self.is_superseded(context) {
             true => Cause::Superseded,
             false => Cause::TimedOut,
         }
     }
 
     /// Returns `true` if a newer request has the same `only-latest` key.
-    pub(super) fn is_outdated(&self, context: &Context) -> bool {
-        let subject = self.subject();
-        subject.is_some_and(|it| context.newest.is_outdated(&it, self.came()))
+    pub(super) fn is_superseded(&self, context: &Context) -> bool {
+        let only_latest_key = self.only_latest_key();
+        only_latest_key.is_some_and(|it| {
+            context
+                .only_latest
+                .is_superseded(&it, self.creation_order())
+        })
     }
 }

@@ -16,7 +16,7 @@ use crate::data::{
 use crate::queue::Context;
 
 /// The reason and message for revoking a claim.
-struct Revoke {
+struct Revocation {
     reason: RevokeReason,
     message: String,
 }
@@ -33,54 +33,58 @@ impl Request {
             return;
         }
         let (seq, now) = (claim.seq, context.now.tick);
-        if self.claim.renewed.is_none_or(|(seen, _)| seen < seq) {
+        if self
+            .claim
+            .renewed
+            .is_none_or(|(observed, _)| observed < seq)
+        {
             self.claim.renewed = Some((seq, now));
         }
-        let Some(revoke) = self.reason_to_revoke(context) else {
-            if self.may_not_be_reused(context) {
-                actions.push(Action::AskBack);
+        let Some(revocation) = self.reason_to_revoke(context) else {
+            if self.must_be_recalled(context) {
+                actions.push(Action::Recall);
             }
-            self.come_back_for_lease(context, actions);
+            self.schedule_expiry_check(context, actions);
             return;
         };
-        if self.claim.revokes_refused >= REVOKES_REFUSED_MAX {
+        if self.claim.rejected_revocations >= REVOKES_REFUSED_MAX {
             self.free_if_released(context, actions);
         }
         if !self.side_patch && self.side_patch_after <= now {
             // `side_patch` below will send the revocation immediately.
-            self.claim.revoke_tests = seq;
+            self.claim.revocation_seq = seq;
         }
         let action = RequestAction::Claim(ClaimAction::Revoke {
             seq,
-            reason: revoke.reason,
-            message: revoke.message.into(),
+            reason: revocation.reason,
+            message: revocation.message.into(),
         });
         self.side_patch(action, context, actions);
     }
 
     /// Handles the response to a revocation. After a rejection, reads the claim so that the next
     /// revocation tests the current renewal.
-    pub(super) fn note_revoke_answered(
+    pub(super) fn on_revoke_response(
         &mut self,
         outcome: &PatchOutcome,
         context: &Context,
         actions: &mut Actions,
     ) {
         if matches!(outcome, PatchOutcome::Refused(_)) {
-            self.claim.revoke_refused = true;
-            self.want_read(context, actions);
+            self.claim.revocation_rejected = true;
+            self.request_read(context, actions);
         }
     }
 
     /// Resolves a rejected revocation after a live read. If a renewal caused the rejection, the
     /// next revocation is not delayed.
-    pub(super) fn settle_refused_revoke(&mut self, now: Tick) {
-        if !std::mem::take(&mut self.claim.revoke_refused) {
+    pub(super) fn resolve_rejected_revocation(&mut self, now: Tick) {
+        if !std::mem::take(&mut self.claim.revocation_rejected) {
             return;
         }
         let seq = self.view.claim.as_ref().map(|claim| claim.seq);
-        if seq == Some(self.claim.revoke_tests) {
-            self.claim.revokes_refused = self.claim.revokes_refused.saturating_add(1);
+        if seq == Some(self.claim.revocation_seq) {
+            self.claim.rejected_revocations = self.claim.rejected_revocations.saturating_add(1);
         } else {
             self.side_patch_after = now;
         }
@@ -88,7 +92,7 @@ impl Request {
 
     /// Returns `true` if claim reuse is disabled, or one of the claim's limits would not grant a
     /// new request.
-    fn may_not_be_reused(&self, context: &Context) -> bool {
+    fn must_be_recalled(&self, context: &Context) -> bool {
         let Some(reuse) = self.view.reuse() else {
             return false;
         };
@@ -103,22 +107,22 @@ impl Request {
     /// Asks the client to retain at most `allowed` copies, and to release the rest once their
     /// current acquisitions finish.
     pub(crate) fn recall(&mut self, allowed: u32, context: &Context, actions: &mut Actions) {
-        let is_kept = self
+        let is_held = self
             .view
             .claim
             .as_ref()
             .is_some_and(|claim| claim.phase == ClaimPhase::Granted && !claim.release);
-        if is_kept && self.view.reuse().is_some_and(|it| allowed < it.usable()) {
+        if is_held && self.view.reuse().is_some_and(|it| allowed < it.usable()) {
             let action = RequestAction::Claim(ClaimAction::Recall { allowed });
             self.side_patch(action, context, actions);
         }
     }
 
     /// Returns the reason to revoke the claim now, if any.
-    fn reason_to_revoke(&self, context: &Context) -> Option<Revoke> {
+    fn reason_to_revoke(&self, context: &Context) -> Option<Revocation> {
         let claim = self.view.claim.as_ref()?;
         let now = context.now.tick;
-        let word = |key: &&LimitKey| {
+        let is_released = |key: &&LimitKey| {
             let limit = context.limits.get(key);
             limit.is_some_and(|limit| limit.is_released(self.uid()))
         };
@@ -126,15 +130,15 @@ impl Request {
         // the claim could be revoked.
         let granted = self.view.granted.iter().flat_map(|it| it.leases.iter());
         let mut keys = self.held.iter().chain(granted.map(|it| &it.limit));
-        if let Some(key) = keys.find(word) {
-            return Some(Revoke {
+        if let Some(key) = keys.find(is_released) {
+            return Some(Revocation {
                 reason: RevokeReason::ReleasedByOperator,
                 message: format!("an operator released its slots in {key}"),
             });
         }
         if let Some(end) = self.claim.pod_end {
             let name = claim.pod.as_ref().map_or("", |(_, name)| name.as_str());
-            return Some(Revoke {
+            return Some(Revocation {
                 reason: match end {
                     End::Confirmed => RevokeReason::PodEnded,
                     End::Presumed | End::Live => RevokeReason::PodGone,
@@ -143,24 +147,24 @@ impl Request {
             });
         }
         let held = now.since(self.held_since?);
-        if let Some(most) = claim.hold_max
-            && held >= most
+        if let Some(max_hold) = claim.hold_max
+            && held >= max_hold
         {
-            return Some(Revoke {
+            return Some(Revocation {
                 reason: RevokeReason::MaxHold,
-                message: format!("it reached maxHoldSeconds ({} s)", most.0 / 1000),
+                message: format!("it reached maxHoldSeconds ({} s)", max_hold.0 / 1000),
             });
         }
         let (at, lapses) = self.lease_deadline()?;
         (at <= now).then(|| {
-            let how = if lapses {
+            let message = if lapses {
                 "its holder did not confirm the grant"
             } else {
                 "its holder did not renew it in time"
             };
-            Revoke {
+            Revocation {
                 reason: RevokeReason::Expired,
-                message: how.to_owned(),
+                message: message.to_owned(),
             }
         })
     }
@@ -169,29 +173,35 @@ impl Request {
     /// confirming a grant.
     fn lease_deadline(&self) -> Option<(Tick, bool)> {
         let claim = self.view.claim.as_ref()?;
-        let (seq, seen) = self.claim.renewed?;
+        let (seq, observed) = self.claim.renewed?;
         if claim.pod.is_some() {
             return None;
         }
         let expiry = self.terms().expiry();
-        let lapses = self.claim.lapses == Some(seq) && CLAIM_LAPSE_AFTER < expiry;
-        let patience = if lapses { CLAIM_LAPSE_AFTER } else { expiry };
-        Some((seen.after(patience), lapses))
+        let lapses = self.claim.lapse_seq == Some(seq) && CLAIM_LAPSE_AFTER < expiry;
+        let timeout = if lapses { CLAIM_LAPSE_AFTER } else { expiry };
+        Some((observed.after(timeout), lapses))
     }
 
-    fn come_back_for_lease(&mut self, context: &Context, actions: &mut Actions) {
-        self.look_after_its_pod(context, actions);
+    fn schedule_expiry_check(&mut self, context: &Context, actions: &mut Actions) {
+        self.poll_holder_pod(context, actions);
         let claim = self.view.claim.as_ref();
-        let most = claim
+        let max_hold = claim
             .and_then(|claim| claim.hold_max)
             .zip(self.held_since)
-            .map(|(most, since)| since.after(most));
+            .map(|(max_hold, since)| since.after(max_hold));
         let deadline = self.lease_deadline().map(|(at, _)| at);
-        actions.extend(most.into_iter().chain(deadline).min().map(Action::WakeAt));
+        actions.extend(
+            max_hold
+                .into_iter()
+                .chain(deadline)
+                .min()
+                .map(Action::WakeAt),
+        );
     }
 
     /// Polls the pod in `spec.podRef`, because the claim is revoked when that pod terminates.
-    fn look_after_its_pod(&mut self, context: &Context, actions: &mut Actions) {
+    fn poll_holder_pod(&mut self, context: &Context, actions: &mut Actions) {
         let pod = self.view.claim.as_ref().and_then(|it| it.pod.clone());
         let Some((pod, name)) = pod else {
             return;
@@ -200,7 +210,7 @@ impl Request {
             return;
         }
         self.claim.pod_read.start();
-        actions.push(Action::Outside(Effect::ReadHolderPod {
+        actions.push(Action::Effect(Effect::ReadHolderPod {
             uid: self.view.uid.clone(),
             namespace: self.view.namespace.clone(),
             name,
@@ -209,7 +219,7 @@ impl Request {
     }
 
     /// Handles a live read of the pod in `spec.podRef`.
-    pub(crate) fn holder_pod_read(&mut self, found: &Found<End>, now: Tick) {
+    pub(crate) fn on_holder_pod_read(&mut self, found: &Found<End>, now: Tick) {
         self.claim
             .pod_read
             .finish_and_schedule(now.after(CLAIM_POD_CHECK_EVERY));

@@ -1,6 +1,6 @@
 //! Typed view of [`Lease::linger`], which determines what happens to a lease whose holder vanishes.
 
-use crate::data::{Amount, Lease, ReleasePolicy, Span, Terms};
+use crate::data::{Amount, Lease, LeaseTerms, ReleasePolicy, Span};
 use crate::limit::Limit;
 
 /// What happens to a lease when its holder vanishes without releasing it.
@@ -30,14 +30,14 @@ impl Linger {
 
     /// Returns the value for a new lease on `limit`. A rate lease is removed immediately, so it has
     /// none. Only the lock delay of `limit` applies, not that of the request's other limits.
-    pub(super) fn for_grant(terms: Option<Terms>, amount: Amount, limit: &Limit) -> Self {
+    pub(super) fn for_grant(terms: Option<LeaseTerms>, amount: Amount, limit: &Limit) -> Self {
         let spec = limit.spec();
         let requires_proof = spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed);
         match (amount, terms) {
             (Amount::Rate(_), _) => Self::Unspecified,
             (_, Some(terms)) => {
                 let lock_delay = spec.map_or(Span(0), |spec| spec.lock_delay);
-                let terms = Terms {
+                let terms = LeaseTerms {
                     lock_delay,
                     ..terms
                 };

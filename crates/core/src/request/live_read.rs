@@ -1,7 +1,7 @@
 //! Paces the live reads of one object: at most one in flight, with backoff after failures.
 
 use super::{Action, Actions};
-use crate::data::backoff::back_off_unanswered;
+use crate::data::backoff::back_off_after_timeout;
 use crate::data::{Tick, Uid};
 
 /// The schedule of a repeated read from the API server.
@@ -54,7 +54,7 @@ impl LiveRead {
     pub(super) fn fail(&mut self, uid: &Uid, now: Tick) {
         self.in_flight = false;
         self.failures = self.failures.saturating_add(1);
-        self.not_before = now.after(back_off_unanswered(self.failures, uid.as_str()));
+        self.not_before = now.after(back_off_after_timeout(self.failures, uid.as_str()));
     }
 
     /// Discards the schedule and the backoff. A read in flight remains in flight.

@@ -26,10 +26,10 @@ use std::sync::Arc;
 
 use crate::data::{
     Ask, Attempt, ClaimPhase, ClaimView, End, Gates, HolderKind, JobView, Lease, LimitKey, Micros,
-    Name, Progress, RequestText, RequestView, Span, Tick, Uid, Version, Wants,
+    Name, ParsedRequest, Progress, RequestText, RequestView, Span, Tick, Uid, Version,
 };
 use crate::messages::Cause;
-use crate::queue::{Context, Place, Rank};
+use crate::queue::{Context, QueueState, Rank};
 
 mod abort;
 mod answer;
@@ -54,18 +54,18 @@ mod timeout;
 mod uncounted;
 mod values;
 
-pub(crate) use end::{Gone, judge};
+pub(crate) use end::{DeletionEvidence, classify};
 pub use uncounted::Uncounted;
-pub(crate) use values::{Action, Actions, Ground, Release};
+pub(crate) use values::{Action, Actions, Release, ReleaseReason};
 
 use abort::Abort;
-use claim::ClaimWatch;
-use job::JobWatch;
+use claim::ClaimObservations;
+use job::JobObservations;
 use live_read::LiveRead;
 use plan::Plan;
 use presence::Presence;
-use resolve::Source;
-use sending::Sending;
+use resolve::ResolveInput;
+use sending::PatchRetry;
 
 /// A request and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,16 +81,16 @@ pub(crate) struct Request {
     /// The progress of the grant.
     phase: Phase,
     /// The state with respect to the queues.
-    place: Place,
+    queue_state: QueueState,
     /// The annotations and labels that the request was resolved from. It is resolved again when
     /// they change.
-    resolved_from: Option<Source>,
+    resolved_from: Option<ResolveInput>,
     /// The worker labels used for resolution, with their values.
     worker_labels: Vec<(Name, Option<Name>)>,
     /// Limits whose acknowledged status has a lease for this request.
     held: BTreeSet<LimitKey>,
     /// Limits that the request references.
-    named: BTreeSet<LimitKey>,
+    referenced: BTreeSet<LimitKey>,
     /// The schedule for live reads of the object.
     live_read: LiveRead,
     /// The version that was known when the latest live read started.
@@ -98,7 +98,7 @@ pub(crate) struct Request {
     /// When termination was first presumed.
     presumed_since: Option<Tick>,
     /// Whether the pod's node is confirmed to be out of service.
-    node_out: bool,
+    node_out_of_service: bool,
     /// The time until which the request is ineligible, and the cause.
     retry_after: Option<(Tick, Cause)>,
     /// When the request was first observed.
@@ -107,21 +107,21 @@ pub(crate) struct Request {
     /// creation timestamp. `None` if the watch delivered its creation.
     waited_before: Option<Span>,
     /// The cause reported by the latest event.
-    told: Option<Cause>,
+    reported_cause: Option<Cause>,
     /// Whether a patch that is not part of the grant (finalizer, label, phase) is in flight.
     side_patch: bool,
     /// The earliest time for the next side patch.
     side_patch_after: Tick,
     /// The annotations last observed with the gate open, for detecting edits that come too late.
-    settled_text: Option<Arc<RequestText>>,
+    granted_text: Option<Arc<RequestText>>,
     /// Whether an event has reported the timeout.
-    timeout_told: bool,
+    timeout_reported: bool,
     /// When the request was first observed holding its slots.
     held_since: Option<Tick>,
     /// Claim-specific state.
-    claim: ClaimWatch,
+    claim: ClaimObservations,
     /// Job-specific state.
-    job: JobWatch,
+    job: JobObservations,
 }
 
 /// The progress of a request's grant.
@@ -132,7 +132,7 @@ enum Phase {
     /// The leases are being written.
     Acquiring(Plan),
     /// All leases are durable, and the patch that opens the gate is being sent.
-    OpeningGate(Plan, Sending),
+    OpeningGate(Plan, PatchRetry),
     /// The attempt is being raised.
     Aborting(Abort),
     /// The gate is open, or the request has terminated.
@@ -148,26 +148,26 @@ impl Request {
             view,
             presence: Presence::watched(),
             phase: Phase::Waiting,
-            place: Place::NotWaiting,
+            queue_state: QueueState::NotWaiting,
             resolved_from: None,
             worker_labels: Vec::new(),
             held: BTreeSet::new(),
-            named: BTreeSet::new(),
+            referenced: BTreeSet::new(),
             live_read: LiveRead::default(),
             read_base: Version(0),
             presumed_since: None,
-            node_out: false,
+            node_out_of_service: false,
             retry_after: None,
             first_seen: now,
             waited_before: None,
-            told: None,
+            reported_cause: None,
             side_patch: false,
             side_patch_after: Tick(0),
-            settled_text: None,
-            timeout_told: false,
+            granted_text: None,
+            timeout_reported: false,
             held_since: None,
-            claim: ClaimWatch::default(),
-            job: JobWatch::default(),
+            claim: ClaimObservations::default(),
+            job: JobObservations::default(),
         }
     }
 
@@ -190,7 +190,7 @@ impl Request {
             version: Version(0),
             arrival: Micros(0),
             priority: 0,
-            ask: Ask::Wants(Wants::default()),
+            ask: Ask::Wants(ParsedRequest::default()),
             text: Arc::default(),
             labels: Arc::default(),
             managed: true,
@@ -216,7 +216,7 @@ impl Request {
     pub(crate) fn restore(&mut self, view: Box<RequestView>, now: Tick) {
         let old = std::mem::replace(self, Self::new(view, now));
         self.held = old.held;
-        self.named = old.named;
+        self.referenced = old.referenced;
         self.live_read = old.live_read.without_schedule();
         self.side_patch = old.side_patch;
     }
@@ -243,7 +243,7 @@ impl Request {
     }
 
     /// Recomputes and returns the memory estimate.
-    pub(crate) fn weigh(&mut self) -> usize {
+    pub(crate) fn update_weight(&mut self) -> usize {
         self.weight = self.view.weight();
         self.weight
     }
@@ -261,19 +261,19 @@ impl Request {
     /// Returns `true` if a follower may forget the request. Pods with our finalizer and finished
     /// claims are retained, because a leader must remove the finalizer and eventually delete the
     /// claim.
-    pub(crate) fn is_over(&self) -> bool {
-        let ended = self.end_seen() == End::Confirmed;
-        let kept = self.view.finalizer || self.is_claim();
-        (self.is_unwatched() || ended && !kept) && self.held.is_empty()
+    pub(crate) fn can_forget(&self) -> bool {
+        let ended = self.termination() == End::Confirmed;
+        let needs_cleanup = self.view.finalizer || self.is_claim();
+        (self.is_unwatched() || ended && !needs_cleanup) && self.held.is_empty()
     }
 
-    pub(crate) fn place(&self) -> &Place {
-        &self.place
+    pub(crate) fn queue_state(&self) -> &QueueState {
+        &self.queue_state
     }
 
     /// Sets the queue state and returns the previous one.
-    pub(crate) fn set_place(&mut self, place: Place) -> Place {
-        std::mem::replace(&mut self.place, place)
+    pub(crate) fn set_queue_state(&mut self, queue_state: QueueState) -> QueueState {
+        std::mem::replace(&mut self.queue_state, queue_state)
     }
 
     pub(crate) fn rank(&self) -> Rank {
@@ -292,19 +292,19 @@ impl Request {
     }
 
     /// Records that a limit's status now has a lease for this request.
-    pub(crate) fn lease_came(&mut self, key: &LimitKey) {
+    pub(crate) fn on_lease_added(&mut self, key: &LimitKey) {
         self.held.insert(key.clone());
     }
 
     /// Records that a limit's status no longer has a lease for this request.
-    pub(crate) fn lease_left(&mut self, key: &LimitKey, now: Tick) {
+    pub(crate) fn on_lease_removed(&mut self, key: &LimitKey, now: Tick) {
         self.held.remove(key);
-        self.look_anew(now);
+        self.require_live_read(now);
     }
 
     /// Handles a lease that was removed or reduced. No lease is rewritten for the request until a
     /// live read confirms what it holds.
-    pub(crate) fn look_anew(&mut self, now: Tick) {
+    pub(crate) fn require_live_read(&mut self, now: Tick) {
         if !self.is_unresolved() {
             self.presence.invalidate_alive();
             self.live_read.schedule(now);
@@ -312,50 +312,50 @@ impl Request {
     }
 
     /// Returns the limits that the request references.
-    pub(crate) fn named(&self) -> &BTreeSet<LimitKey> {
-        &self.named
+    pub(crate) fn referenced(&self) -> &BTreeSet<LimitKey> {
+        &self.referenced
     }
 
     /// Sets the referenced limits and returns the previous ones.
-    pub(crate) fn set_named(&mut self, named: BTreeSet<LimitKey>) -> BTreeSet<LimitKey> {
-        std::mem::replace(&mut self.named, named)
+    pub(crate) fn set_referenced(&mut self, referenced: BTreeSet<LimitKey>) -> BTreeSet<LimitKey> {
+        std::mem::replace(&mut self.referenced, referenced)
     }
 
     /// Makes the request ineligible until the given time.
-    pub(crate) fn hold_back(&mut self, until: Tick, cause: Cause) {
+    pub(crate) fn park(&mut self, until: Tick, cause: Cause) {
         self.retry_after = Some((until, cause));
     }
 
     /// Returns the termination state, as far as is known.
-    pub(crate) fn end_seen(&self) -> End {
-        judge(&self.view, self.presence.gone())
+    pub(crate) fn termination(&self) -> End {
+        classify(&self.view, self.presence.gone())
     }
 
     /// Returns the cause reported by the latest event.
-    pub(crate) fn told(&self) -> Option<&Cause> {
-        self.told.as_ref()
+    pub(crate) fn reported_cause(&self) -> Option<&Cause> {
+        self.reported_cause.as_ref()
     }
 
     /// Records that an event reported `cause`.
-    pub(crate) fn set_told(&mut self, cause: Cause) {
-        self.told = Some(cause);
+    pub(crate) fn set_reported_cause(&mut self, cause: Cause) {
+        self.reported_cause = Some(cause);
     }
 
     /// Returns the progress of the grant, without its associated data.
-    pub(crate) fn stage(&self) -> Stage {
+    pub(crate) fn phase_kind(&self) -> PhaseKind {
         match &self.phase {
-            Phase::Waiting => Stage::Waiting,
-            Phase::Acquiring(_) | Phase::OpeningGate(..) => Stage::Granting,
-            Phase::Aborting(_) => Stage::Aborting,
-            Phase::Held => Stage::Held,
+            Phase::Waiting => PhaseKind::Waiting,
+            Phase::Acquiring(_) | Phase::OpeningGate(..) => PhaseKind::Granting,
+            Phase::Aborting(_) => PhaseKind::Aborting,
+            Phase::Held => PhaseKind::Held,
         }
     }
 
     /// Returns the retry state of the patch that opens the gate or raises the attempt.
-    fn sending_mut(&mut self) -> Option<&mut Sending> {
+    fn retry_mut(&mut self) -> Option<&mut PatchRetry> {
         match &mut self.phase {
-            Phase::OpeningGate(_, sending) => Some(sending),
-            Phase::Aborting(abort) => Some(&mut abort.sending),
+            Phase::OpeningGate(_, retry) => Some(retry),
+            Phase::Aborting(abort) => Some(&mut abort.retry),
             Phase::Waiting | Phase::Acquiring(_) | Phase::Held => None,
         }
     }
@@ -372,7 +372,7 @@ impl Request {
 
 /// The progress of a request's grant, without its associated data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Stage {
+pub(crate) enum PhaseKind {
     Waiting,
     /// The leases are being written, or the gate is being opened.
     Granting,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Phase, Request};
-use crate::data::{Amount, Attempt, LimitKey, Name, RequestText, Terms, Token, Uid};
+use crate::data::{Amount, Attempt, LeaseTerms, LimitKey, Name, RequestText, Token, Uid};
 use crate::queue::{Context, Shape};
 
 /// The leases that a grant needs, computed from one snapshot of the request.
@@ -13,14 +13,14 @@ pub(super) struct Plan {
     pub(super) attempt: Attempt,
     pub(super) text: Arc<RequestText>,
     pub(super) labels: Vec<(Name, Option<Name>)>,
-    pub(super) items: BTreeMap<LimitKey, Item>,
+    pub(super) entries: BTreeMap<LimitKey, PlanEntry>,
     /// The lease terms, if the request is a claim.
-    pub(super) terms: Option<Terms>,
+    pub(super) terms: Option<LeaseTerms>,
 }
 
 /// The part of a plan that concerns one limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Item {
+pub(super) enum PlanEntry {
     /// A lease is needed. `durable` holds the limit's UID and the token once the lease is durable.
     Lease {
         amount: Amount,
@@ -35,46 +35,51 @@ pub(super) enum Item {
 
 impl Plan {
     pub(super) fn is_durable(&self) -> bool {
-        self.items.values().all(|item| match item {
-            Item::Lease { durable, .. } => durable.is_some(),
-            Item::Open { confirmed, .. } | Item::Absent { confirmed } => *confirmed,
+        self.entries.values().all(|entry| match entry {
+            PlanEntry::Lease { durable, .. } => durable.is_some(),
+            PlanEntry::Open { confirmed, .. } | PlanEntry::Absent { confirmed } => *confirmed,
         })
     }
 
     /// Returns `true` if the plan matches the demand of `shape`.
     pub(super) fn matches(&self, shape: &Shape) -> bool {
-        let planned = |(key, amount): (&LimitKey, &Amount)| match self.items.get(key) {
-            Some(Item::Lease { amount: is, .. }) => is == amount,
-            Some(Item::Open { .. } | Item::Absent { .. }) => true,
+        let planned = |(key, amount): (&LimitKey, &Amount)| match self.entries.get(key) {
+            Some(PlanEntry::Lease {
+                amount: planned_amount,
+                ..
+            }) => planned_amount == amount,
+            Some(PlanEntry::Open { .. } | PlanEntry::Absent { .. }) => true,
             None => false,
         };
-        shape.demand.len() == self.items.len() && shape.demand.iter().all(planned)
+        shape.demand.len() == self.entries.len() && shape.demand.iter().all(planned)
     }
 
     /// Returns `true` if every entry of the plan is durable or can still become durable.
     pub(super) fn is_backed(&self, uid: &Uid, context: &Context) -> bool {
-        self.items.iter().all(|(key, item)| {
+        self.entries.iter().all(|(key, entry)| {
             let Some(limit) = context.limits.get(key) else {
-                return matches!(item, Item::Absent { .. });
+                return matches!(entry, PlanEntry::Absent { .. });
             };
-            match item {
-                Item::Lease {
-                    durable: Some((of, token)),
+            match entry {
+                PlanEntry::Lease {
+                    durable: Some((limit_uid, token)),
                     ..
                 } => {
                     let lease = limit.lease(uid);
-                    limit.object().is_some_and(|seen| seen.uid == *of)
+                    limit
+                        .object()
+                        .is_some_and(|object| object.uid == *limit_uid)
                         && lease.is_some_and(|lease| {
                             lease.token == *token && lease.attempt == self.attempt
                         })
                 }
-                Item::Lease { durable: None, .. } => {
+                PlanEntry::Lease { durable: None, .. } => {
                     limit.lease(uid).is_some()
                         || limit.may_write(uid)
                         || limit.has_queued(uid) && limit.still_grants()
                 }
-                Item::Open { .. } => limit.lets_through(),
-                Item::Absent { .. } => !limit.exists(),
+                PlanEntry::Open { .. } => limit.lets_through(),
+                PlanEntry::Absent { .. } => !limit.exists(),
             }
         })
     }

@@ -10,7 +10,7 @@
 //! No transition leaves [`Existence::Gone`]. The request starts over with a new [`Presence`] when
 //! it is resolved, or restored from a backup.
 
-use super::end::Gone;
+use super::end::DeletionEvidence;
 use crate::data::Version;
 
 /// The evidence for the existence of a request's object.
@@ -53,7 +53,7 @@ enum Existence {
     /// The object is a Job that is gone, but its pods may still be running.
     PodsMayRemain,
     /// The object is gone, and so are its pods if it was a Job.
-    Gone(Gone),
+    Gone(DeletionEvidence),
 }
 
 impl Presence {
@@ -110,7 +110,7 @@ impl Presence {
     }
 
     /// Returns how the deletion was detected, if the object [is gone](Self::is_gone).
-    pub(super) fn gone(&self) -> Option<Gone> {
+    pub(super) fn gone(&self) -> Option<DeletionEvidence> {
         match self.existence {
             Existence::Gone(evidence) => Some(evidence),
             Existence::Assumed | Existence::PodsMayRemain => None,
@@ -185,10 +185,10 @@ impl Presence {
 
     /// Records that a live read did not find the object. `may_leave_pods` decides whether pods can
     /// outlive an object whose deletion was detected this way.
-    pub(super) fn on_not_found(&mut self, may_leave_pods: impl FnOnce(Gone) -> bool) {
+    pub(super) fn on_not_found(&mut self, may_leave_pods: impl FnOnce(DeletionEvidence) -> bool) {
         let evidence = match self.watch() {
-            WatchState::Deleted => Gone::Watched,
-            WatchState::Watched | WatchState::Unwatched => Gone::Missed,
+            WatchState::Deleted => DeletionEvidence::Watched,
+            WatchState::Watched | WatchState::Unwatched => DeletionEvidence::Missed,
         };
         if !may_leave_pods(evidence) {
             self.mark_gone(evidence);
@@ -200,7 +200,7 @@ impl Presence {
     /// Records whether a list of a Job's pods contained one that may still be running.
     pub(super) fn on_pods_listed(&mut self, any_running: bool) {
         if !any_running && self.pods_may_remain() {
-            self.mark_gone(Gone::Missed);
+            self.mark_gone(DeletionEvidence::Missed);
         }
         if let Some(observed) = &mut self.observed {
             observed.confirmed_alive |= any_running;
@@ -208,7 +208,7 @@ impl Presence {
     }
 
     /// Records that the object is gone. If that was already proven, the earlier evidence stays.
-    pub(super) fn mark_gone(&mut self, evidence: Gone) {
+    pub(super) fn mark_gone(&mut self, evidence: DeletionEvidence) {
         if !self.is_gone() {
             self.existence = Existence::Gone(evidence);
         }
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     /// Returns the evidence that results if a live read of a pod now finds nothing.
-    fn evidence_after_not_found(mut presence: Presence) -> Option<Gone> {
+    fn evidence_after_not_found(mut presence: Presence) -> Option<DeletionEvidence> {
         presence.on_not_found(|_| false);
         presence.gone()
     }
@@ -253,7 +253,7 @@ mod tests {
     fn the_last_version_is_final_only_if_the_deleted_event_carried_it() {
         assert_eq!(
             evidence_after_not_found(deleted_event()),
-            Some(Gone::Watched)
+            Some(DeletionEvidence::Watched)
         );
 
         let mut overtaken = Presence::watched();
@@ -266,7 +266,10 @@ mod tests {
             Presence::watched(),
             Presence::unresolved(),
         ] {
-            assert_eq!(evidence_after_not_found(presence), Some(Gone::Missed));
+            assert_eq!(
+                evidence_after_not_found(presence),
+                Some(DeletionEvidence::Missed)
+            );
         }
     }
 
@@ -274,7 +277,10 @@ mod tests {
     fn a_relist_does_not_discard_a_deleted_event() {
         let mut presence = deleted_event();
         assert!(presence.on_missing_from_list(Version(5)));
-        assert_eq!(evidence_after_not_found(presence), Some(Gone::Watched));
+        assert_eq!(
+            evidence_after_not_found(presence),
+            Some(DeletionEvidence::Watched)
+        );
     }
 
     #[test]
@@ -284,7 +290,10 @@ mod tests {
         assert!(presence.is_unwatched());
         presence.on_version(Version(6));
         assert!(!presence.is_unwatched());
-        assert_eq!(evidence_after_not_found(presence), Some(Gone::Missed));
+        assert_eq!(
+            evidence_after_not_found(presence),
+            Some(DeletionEvidence::Missed)
+        );
     }
 
     #[test]
@@ -295,7 +304,10 @@ mod tests {
         presence.on_found(was_unwatched);
         presence.on_version(Version(5));
         assert!(presence.is_unwatched());
-        assert_eq!(evidence_after_not_found(presence), Some(Gone::Missed));
+        assert_eq!(
+            evidence_after_not_found(presence),
+            Some(DeletionEvidence::Missed)
+        );
     }
 
     #[test]
@@ -307,10 +319,10 @@ mod tests {
         presence.on_deleted_event(Version(5), Version(5));
         presence.on_not_found(|_| false);
         presence.on_not_found(|_| true);
-        presence.mark_gone(Gone::Watched);
+        presence.mark_gone(DeletionEvidence::Watched);
         presence.on_version(Version(6));
         presence.on_found(false);
-        assert_eq!(presence.gone(), Some(Gone::Missed));
+        assert_eq!(presence.gone(), Some(DeletionEvidence::Missed));
     }
 
     #[test]
@@ -329,7 +341,7 @@ mod tests {
         assert!(found_again.may_exist());
 
         presence.on_pods_listed(false);
-        assert_eq!(presence.gone(), Some(Gone::Missed));
+        assert_eq!(presence.gone(), Some(DeletionEvidence::Missed));
         assert!(!presence.pods_may_remain());
     }
 

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use super::Request;
 use crate::data::bounds::OBJECT_NAME_BYTES_MAX;
 use crate::data::{
-    Amount, Ask, End, HolderKind, LimitKey, LimitKind, Name, RequestText, RequestView,
-    ReusePurpose, Wants,
+    Amount, Ask, End, HolderKind, LimitKey, LimitKind, Name, ParsedRequest, RequestText,
+    RequestView, ReusePurpose,
 };
 use crate::limit::Limit;
 use crate::messages::Cause;
-use crate::queue::{Context, Shape, service_of};
+use crate::queue::{Context, Shape, workload_of};
 
 /// The inputs of resolution: the annotations and the labels.
-pub(super) type Source = (Arc<RequestText>, Arc<BTreeMap<Name, Name>>);
+pub(super) type ResolveInput = (Arc<RequestText>, Arc<BTreeMap<Name, Name>>);
 
 /// The result of resolving a request.
 #[derive(Debug)]
@@ -26,17 +26,17 @@ pub(crate) struct Resolved {
     /// The shape, or the reason it cannot be determined.
     pub(super) shape: Result<Shape, Cause>,
     /// If `shape` is an error, the demand on the limits that could be resolved.
-    rest: BTreeMap<LimitKey, Amount>,
+    partial_demand: BTreeMap<LimitKey, Amount>,
     /// The worker labels used, with their values.
     labels: Vec<(Name, Option<Name>)>,
     /// Limits whose creation, deletion or conversion to a family changes the result.
-    pub(super) named: BTreeSet<LimitKey>,
+    pub(super) referenced: BTreeSet<LimitKey>,
     /// The derived limits that must exist, as pairs of family and worker.
     workers: Vec<(LimitKey, Name)>,
 }
 
 /// The shape, the referenced limits, and the required workers with their families.
-type Parts = (
+type ResolvedParts = (
     Result<Shape, Cause>,
     BTreeSet<LimitKey>,
     Vec<(LimitKey, Name)>,
@@ -46,19 +46,19 @@ impl Resolved {
     /// Returns the demand on each limit that could be resolved. A running pod counts in those
     /// limits even if another could not be resolved.
     pub(super) fn into_demand(self) -> BTreeMap<LimitKey, Amount> {
-        self.shape.map_or(self.rest, |shape| shape.demand)
+        self.shape.map_or(self.partial_demand, |shape| shape.demand)
     }
 
     /// Returns the parts that the ledger needs.
-    pub(crate) fn into_parts(self) -> Parts {
-        (self.shape, self.named, self.workers)
+    pub(crate) fn into_parts(self) -> ResolvedParts {
+        (self.shape, self.referenced, self.workers)
     }
 }
 
 impl Request {
     /// Resolves the request again if it is waiting and its inputs have changed.
-    pub(crate) fn resolve_anew(&mut self, context: &Context) -> Option<Resolved> {
-        if !self.is_waiting() || self.end_seen() == End::Confirmed {
+    pub(crate) fn re_resolve(&mut self, context: &Context) -> Option<Resolved> {
+        if !self.is_waiting() || self.termination() == End::Confirmed {
             return None;
         }
         let (text, labels) = (&self.view.text, &self.view.labels);
@@ -70,8 +70,8 @@ impl Request {
         let mut resolved = resolve(&self.view, context);
         self.worker_labels = std::mem::take(&mut resolved.labels);
         if let Ok(shape) = &mut resolved.shape {
-            let copies = self.copies_to_ask_for(shape, context);
-            shape.is_for_several = copies > 1;
+            let copies = self.copies_to_request(shape, context);
+            shape.has_extra_copies = copies > 1;
             for amount in shape.demand.values_mut() {
                 *amount = amount.times(copies);
             }
@@ -80,7 +80,7 @@ impl Request {
     }
 
     /// Invalidates the resolution, because a referenced limit has changed.
-    pub(crate) fn forget_resolution(&mut self) {
+    pub(crate) fn invalidate_resolution(&mut self) {
         self.resolved_from = None;
     }
 }
@@ -89,13 +89,13 @@ impl Request {
 pub(super) fn resolve(view: &RequestView, context: &Context) -> Resolved {
     let mut resolved = Resolved {
         shape: Err(Cause::RequestDeleting),
-        rest: BTreeMap::new(),
+        partial_demand: BTreeMap::new(),
         labels: Vec::new(),
-        named: BTreeSet::new(),
+        referenced: BTreeSet::new(),
         workers: Vec::new(),
     };
     resolved.shape = match &view.ask {
-        Ask::Bad(why) => Err(Cause::BadAnnotation(Arc::clone(why))),
+        Ask::Bad(message) => Err(Cause::BadAnnotation(Arc::clone(message))),
         Ask::Wants(_) if view.attempt.is_none() => Err(Cause::BadAnnotation(
             "invalid sluice.dev/attempt: expected a number or timed-out".into(),
         )),
@@ -108,102 +108,102 @@ impl Resolved {
     fn demand(
         &mut self,
         view: &RequestView,
-        wants: &Wants,
+        wants: &ParsedRequest,
         context: &Context,
     ) -> Result<Shape, Cause> {
         let mut demand: BTreeMap<LimitKey, Amount> = BTreeMap::new();
-        let mut trouble = None;
+        let mut error = None;
         for mention in wants.mentions.iter() {
-            let named = context.limits.own_key(&mention.limit);
-            self.named.insert(named.clone());
-            let key = match self.serving(view, &named, context) {
+            let referenced = context.limits.intern_key(&mention.limit);
+            self.referenced.insert(referenced.clone());
+            let key = match self.serving_limit(view, &referenced, context) {
                 Ok(key) => key,
                 Err(cause) => {
-                    trouble.get_or_insert(cause);
+                    error.get_or_insert(cause);
                     continue;
                 }
             };
-            if key != named {
-                self.named.insert(key.clone());
+            if key != referenced {
+                self.referenced.insert(key.clone());
             }
             let known = demand.get(&key).copied();
             let merged = known.map_or(Some(mention.amount), |it| it.merge(mention.amount));
             if let Some(amount) = merged {
                 demand.insert(key, amount);
             } else if known.is_some_and(Amount::is_rate) != mention.amount.is_rate() {
-                let why = format!("{key} is requested both for slots and for a rate");
-                trouble.get_or_insert(Cause::BadAnnotation(why.into()));
+                let message = format!("{key} is requested both for slots and for a rate");
+                error.get_or_insert(Cause::BadAnnotation(message.into()));
             } else {
-                trouble.get_or_insert(Cause::ExceedsLimit(key));
+                error.get_or_insert(Cause::ExceedsLimit(key));
             }
         }
-        match trouble {
+        match error {
             Some(cause) => {
-                self.rest = demand;
+                self.partial_demand = demand;
                 Err(cause)
             }
             None => Ok(Shape {
                 namespace: view.namespace.clone(),
                 ignore_missing: wants.ignore_missing,
                 demand,
-                program: view.reuse().map(|reuse| reuse.program.clone()),
-                is_part_of_rate: view
+                client: view.reuse().map(|reuse| reuse.program.clone()),
+                is_allotment: view
                     .reuse()
                     .is_some_and(|reuse| reuse.purpose == ReusePurpose::Rate),
-                is_for_several: false,
-                service: Some(view)
+                has_extra_copies: false,
+                workload: Some(view)
                     .filter(|it| it.kind() == HolderKind::Pod)
-                    .and_then(service_of),
+                    .and_then(workload_of),
             }),
         }
     }
 
     /// Returns the limit that serves a reference to the given limit.
-    fn serving(
+    fn serving_limit(
         &mut self,
         view: &RequestView,
-        named: &LimitKey,
+        referenced: &LimitKey,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
-        if !context.serves(named, &view.namespace) {
-            return Err(Cause::Forbidden(named.clone()));
+        if !context.serves(referenced, &view.namespace) {
+            return Err(Cause::Forbidden(referenced.clone()));
         }
-        if named.kind == LimitKind::Lock {
-            return Ok(named.clone());
+        if referenced.kind == LimitKind::Lock {
+            return Ok(referenced.clone());
         }
-        let spec = context.limits.get(named).and_then(Limit::spec);
+        let spec = context.limits.get(referenced).and_then(Limit::spec);
         if let Some(family) = spec.and_then(|spec| spec.family.as_ref()) {
             let value = view.labels.get(&family.label).cloned();
-            let worker = worker_of(named, &family.label, value.as_ref());
+            let worker = worker_of(referenced, &family.label, value.as_ref());
             self.labels.push((family.label.clone(), value));
-            return self.of_worker(named, worker?, context);
+            return self.worker_limit(referenced, worker?, context);
         }
         if spec.is_none()
-            && let Some((parent, worker)) = named.parent()
+            && let Some((parent, worker)) = referenced.parent()
         {
-            self.named.insert(parent.clone());
+            self.referenced.insert(parent.clone());
             if context.limits.family(&parent).is_some() {
                 if !context.serves(&parent, &view.namespace) {
                     return Err(Cause::Forbidden(parent));
                 }
-                return self.of_worker(&parent, worker, context);
+                return self.worker_limit(&parent, worker, context);
             }
         }
-        Ok(named.clone())
+        Ok(referenced.clone())
     }
 
-    fn of_worker(
+    fn worker_limit(
         &mut self,
         family: &LimitKey,
         worker: Name,
         context: &Context,
     ) -> Result<LimitKey, Cause> {
         let key = family.child(&worker);
-        self.named.insert(key.clone());
+        self.referenced.insert(key.clone());
         self.workers.push((family.clone(), worker));
-        let is_other = context.limits.existing(&key).is_some()
+        let is_name_taken = context.limits.existing(&key).is_some()
             && !context.limits.may_be_worker_of(&key, family);
-        if is_other {
+        if is_name_taken {
             return Err(Cause::NameTaken(key));
         }
         Ok(key)
@@ -215,7 +215,8 @@ pub(super) fn worker_of(
     label: &Name,
     value: Option<&Name>,
 ) -> Result<Name, Cause> {
-    let unknown = |why: &str| Cause::WorkerUnknown(family.clone(), label.clone(), why.into());
+    let unknown =
+        |message: &str| Cause::WorkerUnknown(family.clone(), label.clone(), message.into());
     let Some(value) = value else {
         return Err(unknown("is missing"));
     };
@@ -235,13 +236,13 @@ pub(super) fn worker_of(
 
 /// Returns `true` if `text` is a valid key segment: `[a-z0-9]+([-.][a-z0-9]+)*`.
 fn is_segment(text: &str) -> bool {
-    let word = |part: &str| {
+    let is_alphanumeric = |part: &str| {
         !part.is_empty()
             && part
                 .bytes()
                 .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
     };
-    text.split(['-', '.']).all(word)
+    text.split(['-', '.']).all(is_alphanumeric)
 }
 
 #[cfg(test)]

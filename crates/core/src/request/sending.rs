@@ -5,40 +5,40 @@
 
 use std::sync::Arc;
 
-use crate::data::backoff::{back_off, back_off_unanswered};
+use crate::data::backoff::{back_off, back_off_after_timeout};
 use crate::data::{Span, Tick, Uid};
 
 /// The state of a patch that is retried until it succeeds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Sending {
-    pub(super) state: Sent,
-    pub(super) tries: u32,
+pub(super) struct PatchRetry {
+    pub(super) state: PatchState,
+    pub(super) failures: u32,
     /// When a live read first found that the patch was not applied.
     pub(super) failing_since: Option<Tick>,
     /// Whether the latest attempt was rejected, as opposed to timing out.
-    pub(super) refused: bool,
+    pub(super) rejected: bool,
     /// The message of the latest failure.
     pub(super) message: Option<Arc<str>>,
 }
 
 /// The state of the current attempt to send the patch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Sent {
+pub(super) enum PatchState {
     /// The patch is due at this time.
     Due(Tick),
     /// The patch was sent and the response is pending.
-    Flying,
+    InFlight,
     /// The patch was rejected or timed out. The request must be read before a retry.
-    Doubtful,
+    InDoubt,
 }
 
-impl Sending {
+impl PatchRetry {
     pub(super) fn new(now: Tick) -> Self {
         Self {
-            state: Sent::Due(now),
-            tries: 0,
+            state: PatchState::Due(now),
+            failures: 0,
             failing_since: None,
-            refused: false,
+            rejected: false,
             message: None,
         }
     }
@@ -52,13 +52,13 @@ impl Sending {
 
     /// Schedules a retry with exponential backoff, after a live read found that the patch was not
     /// applied.
-    pub(super) fn try_again(&mut self, uid: &Uid, now: Tick) {
-        let pause = match self.refused {
-            true => back_off(self.tries, uid.as_str()),
-            false => back_off_unanswered(self.tries, uid.as_str()),
+    pub(super) fn schedule_retry(&mut self, uid: &Uid, now: Tick) {
+        let delay = match self.rejected {
+            true => back_off(self.failures, uid.as_str()),
+            false => back_off_after_timeout(self.failures, uid.as_str()),
         };
-        self.state = Sent::Due(now.after(pause));
-        self.tries = self.tries.saturating_add(1);
+        self.state = PatchState::Due(now.after(delay));
+        self.failures = self.failures.saturating_add(1);
         self.failing_since.get_or_insert(now);
     }
 }

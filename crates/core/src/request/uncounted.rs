@@ -34,7 +34,7 @@ impl Request {
             }
             if limit.is_some_and(|it| it.quarantine().is_some()) {
                 never.get_or_insert(Cause::Quarantined(key));
-            } else if limit.is_some() || context.limits.family_above(&key).is_some() {
+            } else if limit.is_some() || context.limits.parent_family(&key).is_some() {
                 soon.push(key);
             } else {
                 never.get_or_insert(Cause::NotFound(key));

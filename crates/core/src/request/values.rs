@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::data::{Amount, Effect, LimitKey, Name, RequestAction, Span, Tick};
 use crate::limit::NewLease;
-use crate::messages::Notice;
-use crate::queue::{Place, ShapeId};
+use crate::messages::EventMessage;
+use crate::queue::{QueueState, ShapeId};
 
 /// The actions that result from reconciling a request once.
 pub(crate) type Actions = Vec<Action>;
@@ -14,60 +14,60 @@ pub(crate) type Actions = Vec<Action>;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
     /// Queues a lease on this limit.
-    Take(LimitKey, NewLease),
+    QueueLease(LimitKey, NewLease),
     /// Cancels the lease queued on this limit.
     Cancel(LimitKey),
     /// Prevents a queued or in-flight lease on this limit from being written again, because its
     /// grant is over.
     Void(LimitKey),
     /// Removes the durable lease on this limit.
-    GiveBack(LimitKey, Release),
+    Release(LimitKey, Release),
     /// Reduces the durable lease on this limit to the given amount.
     Shrink(LimitKey, Amount),
     /// Requires a new live read of this limit to confirm the state that the request relies on.
-    Confirm(LimitKey),
+    ConfirmFresh(LimitKey),
     /// Like `ConfirmFresh`, but a live read already in flight for this request is sufficient.
-    StillConfirm(LimitKey),
+    ConfirmOnce(LimitKey),
     /// Makes this limit's status record that pods are admitted without being counted.
-    OpenUp(LimitKey),
+    MarkOpen(LimitKey),
     /// Marks the cached version of this limit as possibly stale, so that it is read live.
-    Doubt(LimitKey),
+    MarkStale(LimitKey),
     /// Records when the lease on this limit will be removed, so that the status can report the
     /// remaining time.
     SettleUntil(LimitKey, Tick),
     /// Enqueues this limit, because the capacity available to other requests has changed.
-    Look(LimitKey),
+    EnqueueLimit(LimitKey),
 
     /// Sets the request's queue state.
-    Move(Place),
+    SetQueueState(QueueState),
     /// Dequeues the request because its grant is starting, as the scheduling pass expects.
-    Start(ShapeId),
+    StartGrant(ShapeId),
     /// Sets the limits that the request references. It is reconciled when one of them changes.
     References(BTreeSet<LimitKey>),
 
     /// Patches the request's object.
     Patch(RequestAction),
     /// Recalls a pooled claim, because one of its limits would no longer grant it.
-    AskBack,
+    Recall,
     /// Reads the request's object live.
     Read,
     /// Checks whether this node is out of service.
     ReadNode(Name),
     /// Passes an effect through to the shell.
-    Outside(Effect),
+    Effect(Effect),
 
     /// Reports that the attempt was raised.
     Aborted,
     /// Tells recounts to stop waiting for this request's attempt to be raised.
-    FreeRecount,
+    UnblockRecount,
     /// Reports that the request was granted after waiting this long.
     Granted(Span),
-    Tell(Notice),
+    Emit(EventMessage),
 
     /// Reconciles the request again at this time.
     WakeAt(Tick),
     /// Reconciles the request again immediately.
-    Again,
+    Requeue,
     /// Drops the request, which needs no further work.
     Forget,
 }
@@ -75,14 +75,14 @@ pub(crate) enum Action {
 /// The parameters of a lease removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Release {
-    pub(crate) ground: Ground,
+    pub(crate) reason: ReleaseReason,
     /// Whether the slots were used. On a limit with decay, used slots only refill over time.
     pub(crate) used: bool,
 }
 
 /// The justification for removing a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Ground {
+pub(crate) enum ReleaseReason {
     /// The attempt was raised before the holder was granted the lease.
     Void,
     /// The lease was for a rate, so nothing is held.

@@ -10,36 +10,36 @@ pub(super) fn is_write(effect: &Effect) -> bool {
 }
 
 /// Returns the response to a write that an admission policy denies.
-pub(super) fn refused(effect: &Effect) -> Option<Command> {
+pub(super) fn rejected_response(effect: &Effect) -> Option<Command> {
     let denied = PatchOutcome::Refused("denied by a policy".to_owned());
-    answered(effect, WriteOutcome::Refused("403".to_owned()), denied)
+    response_with(effect, WriteOutcome::Refused("403".to_owned()), denied)
 }
 
 /// Returns the response of an overloaded server that did not apply the write.
-pub(super) fn overloaded(effect: &Effect) -> Option<Command> {
-    answered(effect, WriteOutcome::Busy, PatchOutcome::Busy)
+pub(super) fn overloaded_response(effect: &Effect) -> Option<Command> {
+    response_with(effect, WriteOutcome::Busy, PatchOutcome::Busy)
 }
 
 /// Returns a response with `status_outcome` for a status write, or `request_outcome` for a write to
 /// a pod or claim.
-pub(super) fn answered(
+pub(super) fn response_with(
     effect: &Effect,
-    of_status: WriteOutcome,
-    of_request: PatchOutcome,
+    status_outcome: WriteOutcome,
+    request_outcome: PatchOutcome,
 ) -> Option<Command> {
-    let mut answer = unanswered(effect)?;
-    match &mut answer {
-        Command::StatusWritten { outcome, .. } => *outcome = of_status,
+    let mut response = lost_response(effect)?;
+    match &mut response {
+        Command::StatusWritten { outcome, .. } => *outcome = status_outcome,
         Command::RequestPatched { outcome, .. } | Command::ClaimDeleted { outcome, .. } => {
-            *outcome = of_request;
+            *outcome = request_outcome;
         }
         _ => {}
     }
-    Some(answer)
+    Some(response)
 }
 
 /// Returns the command that a controller receives when the response to `effect` is lost.
-pub(super) fn unanswered(effect: &Effect) -> Option<Command> {
+pub(super) fn lost_response(effect: &Effect) -> Option<Command> {
     Some(match effect {
         Effect::WriteStatus(write) => Command::StatusWritten {
             limit: write.limit.clone(),

@@ -5,17 +5,17 @@ use super::super::bounds::{BACKOFF_MAX, LEASES_MAX};
 use super::super::server::set_attempt;
 use super::super::*;
 use super::server::limit;
-use super::words::{ask, end, has_ended, is_gate_open, state, status, world};
+use super::words::{has_terminated, is_gate_open, state, status, submit, terminate, world};
 use super::world::World;
 use super::{limit_spec, options, pod};
 
 fn create(world: &mut World, name: &str) -> Uid {
-    ask(world, "ns", name, "gpu=1")
+    submit(world, "ns", name, "gpu=1")
 }
 
-fn told(world: &World, reason: &str) -> bool {
-    let says = format!("{reason} ");
-    world.told.iter().any(|event| event.starts_with(&says))
+fn has_event(world: &World, reason: &str) -> bool {
+    let prefix = format!("{reason} ");
+    world.events.iter().any(|event| event.starts_with(&prefix))
 }
 
 #[test]
@@ -30,8 +30,8 @@ fn one_holder_more_than_a_status_can_list_waits_and_is_told_why() {
     assert!(!is_gate_open(&world, last));
     let full = RequestState::Waiting(Some(Cause::LeasesFull(limit("gpu"))));
     assert_eq!(state(&world, last), Some(full));
-    assert!(told(&world, "LeasesFull"), "{:?}", world.told);
-    end(&mut world, &uids[0]);
+    assert!(has_event(&world, "LeasesFull"), "{:?}", world.events);
+    terminate(&mut world, &uids[0]);
     world.settle(2);
     assert!(is_gate_open(&world, last));
 }
@@ -55,8 +55,8 @@ fn more_running_holders_than_a_status_can_list_keep_a_limit_from_granting() {
     assert_eq!((ready.holds, &*ready.reason), (false, "TooManyHolders"));
     assert!(!is_gate_open(&world, &uid));
     // The remaining holders fit into the status.
-    end(&mut world, &uids[0]);
-    end(&mut world, &uids[1]);
+    terminate(&mut world, &uids[0]);
+    terminate(&mut world, &uids[1]);
     world.settle(3);
     assert!(status(&world, "gpu").fenced);
     assert!(is_gate_open(&world, &uid));
@@ -66,7 +66,7 @@ fn more_running_holders_than_a_status_can_list_keep_a_limit_from_granting() {
 #[test]
 fn a_status_refused_for_one_request_is_written_for_the_others() {
     let mut world = world(&[("gpu", 8)]);
-    world.unwelcome.push("uid-bad".into());
+    world.rejected_holders.push("uid-bad".into());
     let uids: Vec<Uid> = ["a", "b", "bad", "c", "d"]
         .map(|name| create(&mut world, name))
         .into();
@@ -78,8 +78,8 @@ fn a_status_refused_for_one_request_is_written_for_the_others() {
             "{uid}"
         );
     }
-    assert!(told(&world, "RevealRefused"), "{:?}", world.told);
-    world.unwelcome.clear();
+    assert!(has_event(&world, "RevealRefused"), "{:?}", world.events);
+    world.rejected_holders.clear();
     world.settle(150);
     assert!(is_gate_open(&world, &uids[2]));
 }
@@ -92,13 +92,13 @@ fn a_start_that_is_denied_gives_its_slots_to_the_next_request() {
     world.settle(2);
     assert_eq!(status(&world, "gpu").leases.len(), 0);
     world.settle(10);
-    assert!(told(&world, "RevealRefused"), "{:?}", world.told);
+    assert!(has_event(&world, "RevealRefused"), "{:?}", world.events);
     // The controller retries after two minutes.
     world.denied.clear();
     let next = create(&mut world, "b");
     world.settle(2);
     assert!(is_gate_open(&world, &next));
-    end(&mut world, &next);
+    terminate(&mut world, &next);
     world.settle(180);
     assert!(is_gate_open(&world, &uid));
 }
@@ -112,7 +112,7 @@ fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
     let uid = create(&mut world, "a");
     world.settle(200);
     assert_eq!(status(&world, "gpu").leases.len(), 1);
-    assert!(told(&world, "AbortRefused"), "{:?}", world.told);
+    assert!(has_event(&world, "AbortRefused"), "{:?}", world.events);
     // A webhook recovers after minutes of downtime. The next retry raises the attempt, and the pod
     // starts immediately.
     world.denied.clear();
@@ -123,10 +123,10 @@ fn a_pod_whose_attempt_cannot_be_raised_keeps_its_slots() {
 #[test]
 fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
     let mut world = world(&[("gpu", 1)]);
-    let mut runs = pod("a", "gpu=1");
-    runs.gates.ours = None;
-    set_attempt(&mut runs, Attempt::TimedOut);
-    let a = world.server.put_pod(runs).uid;
+    let mut running = pod("a", "gpu=1");
+    running.gates.ours = None;
+    set_attempt(&mut running, Attempt::TimedOut);
+    let a = world.server.put_pod(running).uid;
     world.settle(1);
     let attempts = |world: &World| -> Vec<Attempt> {
         let status = status(world, "gpu");
@@ -140,7 +140,7 @@ fn a_pod_restored_with_its_gate_ends_if_its_lease_has_the_last_attempt() {
     world.settle(5);
     let restored = &world.server.pods[&a];
     assert_eq!(restored.attempt, Some(Attempt::TimedOut));
-    assert!(has_ended(&world, &a));
+    assert!(has_terminated(&world, &a));
     assert!(is_gate_open(&world, &b));
     assert_eq!(attempts(&world), [Attempt::Number(0)]);
 }
@@ -164,12 +164,15 @@ fn too_many_waiting_pods_are_reported_together_by_one_event() {
         create(&mut world, &format!("p{number}"));
     }
     world.settle(60);
-    let many = world.told.iter().find(|it| it.starts_with("ManyWaiting "));
+    let many = world
+        .events
+        .iter()
+        .find(|it| it.starts_with("ManyWaiting "));
     let many = many.unwrap_or_else(|| {
         panic!(
             "{} events: {:?}",
-            world.told.len(),
-            &world.told[world.told.len() - 3..]
+            world.events.len(),
+            &world.events[world.events.len() - 3..]
         )
     });
     assert!(many.contains("300 pods and claims are waiting"), "{many}");
@@ -186,7 +189,7 @@ fn small_ledger(pods: usize) -> Ledger {
     })
 }
 
-fn see(ledger: &mut Ledger, at: u64, mut view: RequestView) {
+fn observe(ledger: &mut Ledger, at: u64, mut view: RequestView) {
     let now = Now {
         tick: Tick(at),
         server: Micros(at * 1000),
@@ -204,23 +207,23 @@ fn pods_beyond_the_bound_of_a_namespace_are_told_so_and_listed_later() {
     let mut ledger = small_ledger(10);
     ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
     for number in 0..12 {
-        see(&mut ledger, number + 1, pod(&format!("p{number}"), "gpu=1"));
+        observe(&mut ledger, number + 1, pod(&format!("p{number}"), "gpu=1"));
     }
     assert_eq!(ledger.requests_len(), 10);
     assert_eq!(ledger.take_stats().requests_beyond_bound, 2);
     let all = effects(&mut ledger);
-    let tells =
+    let is_quota_event =
         |effect: &&Effect| matches!(effect, Effect::Event(it) if it.reason == "TooManyRequests");
-    assert_eq!(all.iter().filter(tells).count(), 2);
+    assert_eq!(all.iter().filter(is_quota_event).count(), 2);
     let lists = |effect: &Effect| matches!(effect, Effect::ListRequests { .. });
     assert!(!all.iter().any(lists));
     // A running pod is tracked even beyond the quota, and other namespaces have separate quotas.
-    let mut runs = pod("runs", "gpu=1");
-    runs.gates.ours = None;
-    see(&mut ledger, 20, runs);
+    let mut running = pod("runs", "gpu=1");
+    running.gates.ours = None;
+    observe(&mut ledger, 20, running);
     let mut other = pod("other", "gpu=1");
     other.namespace = "other".into();
-    see(&mut ledger, 21, other);
+    observe(&mut ledger, 21, other);
     assert_eq!(ledger.requests_len(), 12);
     let mut listed = false;
     for number in 0..3 {
@@ -248,10 +251,10 @@ fn a_pod_that_names_many_limits_counts_as_many_pods_also_after_an_edit() {
     let many: Vec<String> = (0..9).map(|number| format!("l{number}=1")).collect();
     let many = many.join(", ");
     let mut ledger = small_ledger(10);
-    see(&mut ledger, 1, pod("a", &many));
-    see(&mut ledger, 2, pod("b", &many));
-    see(&mut ledger, 3, pod("c", "gpu=1"));
-    see(&mut ledger, 4, pod("c", &many));
+    observe(&mut ledger, 1, pod("a", &many));
+    observe(&mut ledger, 2, pod("b", &many));
+    observe(&mut ledger, 3, pod("c", "gpu=1"));
+    observe(&mut ledger, 4, pod("c", &many));
     ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
     effects(&mut ledger);
     let cause = |name: &str| match ledger.request_state(&format!("uid-{name}").into()) {

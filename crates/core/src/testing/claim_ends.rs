@@ -5,7 +5,7 @@ use super::super::*;
 use super::claims::{claim, create, phase, release, renew};
 use super::pod;
 use super::server::limit;
-use super::words::{end, holders, release_by_word, world};
+use super::words::{holders, operator_release, terminate, world};
 
 #[test]
 fn giving_up_during_a_grant_leaves_nothing_behind() {
@@ -26,7 +26,7 @@ fn an_operators_release_revokes_the_claim_and_frees_its_slots() {
     let mut world = world(&[("gpu", 1)]);
     let one = create(&mut world, claim("one", "gpu=1", 600));
     world.settle(1);
-    release_by_word(&mut world, "gpu", &one);
+    operator_release(&mut world, "gpu", &one);
     world.settle(2);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&world, "gpu"), [""; 0]);
@@ -40,7 +40,7 @@ fn an_operator_frees_the_slots_of_a_claim_that_cannot_be_revoked() {
     let one = create(&mut world, claim("one", "gpu=1", 600));
     world.settle(1);
     world.denied.push(PatchKind::Revoke);
-    release_by_word(&mut world, "gpu", &one);
+    operator_release(&mut world, "gpu", &one);
     world.settle(5);
     assert_eq!(
         holders(&world, "gpu"),
@@ -114,7 +114,7 @@ fn a_claim_that_lives_as_long_as_a_pod_needs_no_renewals() {
     let one = create(&mut world, view);
     world.settle(100);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
-    end(&mut world, &pod);
+    terminate(&mut world, &pod);
     world.settle(17);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Revoked));
     assert_eq!(holders(&world, "gpu"), [""; 0]);

@@ -21,7 +21,7 @@ pub(crate) fn claim(name: &str, slots: &str, lease: u64) -> RequestView {
 }
 
 /// Returns a claim for one slot of `gpu` that times out after `seconds`.
-pub(super) fn patient(name: &str, seconds: u64) -> RequestView {
+pub(super) fn claim_with_timeout(name: &str, seconds: u64) -> RequestView {
     let mut view = claim(name, "gpu=1", 600);
     if let Ask::Wants(wants) = &mut view.ask {
         wants.timeout = Some(Span::seconds(seconds));
@@ -29,7 +29,7 @@ pub(super) fn patient(name: &str, seconds: u64) -> RequestView {
     view
 }
 
-fn with(spec: LimitSpec) -> World {
+fn gpu_world(spec: LimitSpec) -> World {
     world_of([("gpu", spec)])
 }
 
@@ -97,7 +97,7 @@ fn renewals_keep_a_claim_and_their_absence_ends_it() {
 
 #[test]
 fn a_limit_shortens_a_lease_that_is_longer_than_it_allows() {
-    let mut world = with(LimitSpec {
+    let mut world = gpu_world(LimitSpec {
         lease: Some(Span::seconds(30)),
         ..limit_spec(2)
     });
@@ -111,7 +111,7 @@ fn a_limit_shortens_a_lease_that_is_longer_than_it_allows() {
 
 #[test]
 fn a_claim_deleted_while_its_limit_is_disabled_still_counts_afterwards() {
-    let mut world = with(LimitSpec {
+    let mut world = gpu_world(LimitSpec {
         mode: Mode::Disabled,
         ..limit_spec(1)
     });
@@ -197,9 +197,9 @@ fn a_missing_or_too_small_limit_denies_new_claims_but_no_waiting_ones() {
 #[test]
 fn a_request_with_a_timeout_of_zero_is_tried_once() {
     let mut world = world(&[("gpu", 1)]);
-    let one = create(&mut world, patient("one", 0));
+    let one = create(&mut world, claim_with_timeout("one", 0));
     world.settle(1);
-    let two = create(&mut world, patient("two", 0));
+    let two = create(&mut world, claim_with_timeout("two", 0));
     world.settle(2);
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Granted));
     assert_eq!(phase(&world, &two), Some(ClaimPhase::TimedOut));
@@ -210,14 +210,14 @@ fn a_request_with_a_timeout_of_zero_is_decided_on_a_new_limit_too() {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(2));
     // The limit is not fenced yet, but requests that fit are still granted.
-    let one = create(&mut world, patient("one", 0));
-    let two = create(&mut world, patient("two", 0));
+    let one = create(&mut world, claim_with_timeout("one", 0));
+    let two = create(&mut world, claim_with_timeout("two", 0));
     world.settle(1);
     for uid in [&one, &two] {
         assert_eq!(phase(&world, uid), Some(ClaimPhase::Granted));
     }
     let waits = create(&mut world, claim("waits", "gpu=1", 60));
-    let three = create(&mut world, patient("three", 0));
+    let three = create(&mut world, claim_with_timeout("three", 0));
     world.settle(1);
     assert_eq!(phase(&world, &waits), Some(ClaimPhase::Pending));
     assert_eq!(phase(&world, &three), Some(ClaimPhase::TimedOut));

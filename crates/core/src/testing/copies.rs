@@ -9,7 +9,7 @@ use super::world::World;
 use super::{claim, pod};
 
 /// Returns a claim for up to `copies` concurrent acquisitions.
-fn for_several(name: &str, slots: &str, copies: u32) -> RequestView {
+fn shared_claim(name: &str, slots: &str, copies: u32) -> RequestView {
     let mut view = claim(name, slots);
     view.claim.as_mut().unwrap().reuse = Some(Reuse {
         copies,
@@ -19,7 +19,7 @@ fn for_several(name: &str, slots: &str, copies: u32) -> RequestView {
 }
 
 fn several(world: &mut World, name: &str, slots: &str, copies: u32) -> Uid {
-    let uid = create(world, for_several(name, slots, copies));
+    let uid = create(world, shared_claim(name, slots, copies));
     world.drain();
     uid
 }
@@ -79,7 +79,7 @@ fn a_claim_for_several_acquisitions_gets_one_while_others_wait() {
 #[test]
 fn a_claim_for_several_gets_one_if_its_limit_shrinks_during_the_grant() {
     let mut world = world(&[("api", 10)]);
-    let many = create(&mut world, for_several("many", "api=1", 10));
+    let many = create(&mut world, shared_claim("many", "api=1", 10));
     let before = status_writes(&world);
     while status_writes(&world) == before {
         assert!(world.step(), "the controller writes a lease");
@@ -98,15 +98,15 @@ fn slots_that_a_program_gives_back_go_to_the_next_in_the_same_write() {
     assert!(uses >= bounds::USES_MIN);
     let waits = create(&mut world, pod("waits", "api=2"));
     world.drain();
-    let asked = reuse(&world, &claim);
+    let recalled = reuse(&world, &claim);
     assert_eq!(
-        (asked.copies, asked.allowed),
+        (recalled.copies, recalled.allowed),
         (4, 3),
         "only one copy is recalled"
     );
     assert!(!is_gate_open(&world, &waits), "the copy is still in use");
     let before = status_writes(&world);
-    world.server.keep_copies(&claim, 3);
+    world.server.shrink_claim(&claim, 3);
     world.drain();
     assert!(is_gate_open(&world, &waits));
     assert_eq!(status_writes(&world) - before, 1);

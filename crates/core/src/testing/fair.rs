@@ -4,7 +4,7 @@
 use super::super::*;
 use super::dice::Dice;
 use super::server::limit;
-use super::words::{ask, create, end, is_gate_open, status, world_of};
+use super::words::{create, is_gate_open, status, submit, terminate, world_of};
 use super::world::World;
 use super::{limit_spec, pod};
 
@@ -20,9 +20,9 @@ fn world(limits: &[(&str, u64)]) -> World {
     world_of(limits.iter().map(|it| (it.0, fair(it.1))))
 }
 
-fn ask_often(world: &mut World, namespace: &str, count: usize, slots: &str) {
+fn submit_many(world: &mut World, namespace: &str, count: usize, slots: &str) {
     for number in 0..count {
-        ask(world, namespace, &format!("{namespace}-{number}"), slots);
+        submit(world, namespace, &format!("{namespace}-{number}"), slots);
     }
     world.settle(1);
 }
@@ -43,15 +43,15 @@ fn count(world: &World, namespace: &str) -> usize {
     running(world, namespace).count()
 }
 
-fn one_ends(world: &mut World, namespace: &str) {
+fn terminate_one(world: &mut World, namespace: &str) {
     let first = running(world, namespace).next();
     if let Some(uid) = first.map(|pod| pod.uid.clone()) {
-        end(world, &uid);
+        terminate(world, &uid);
     }
     world.settle(1);
 }
 
-fn told(world: &World, uid: &str) -> String {
+fn status_message(world: &World, uid: &str) -> String {
     let ledger = &world.controllers[0].ledger;
     ledger.told(&uid.into(), |_| true).unwrap().message
 }
@@ -59,18 +59,18 @@ fn told(world: &World, uid: &str) -> String {
 #[test]
 fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() {
     let mut world = world(&[("gpu", 10)]);
-    ask_often(&mut world, "a", 200, "gpu=1");
+    submit_many(&mut world, "a", 200, "gpu=1");
     assert_eq!(count(&world, "a"), 10, "a lone namespace gets all slots");
-    ask_often(&mut world, "b", 10, "gpu=1");
+    submit_many(&mut world, "b", 10, "gpu=1");
     for number in 1..=5 {
-        one_ends(&mut world, "a");
+        terminate_one(&mut world, "a");
         assert_eq!(
             (count(&world, "a"), count(&world, "b")),
             (10 - number, number)
         );
     }
     for namespace in ["a", "b", "b", "a", "a", "b"] {
-        one_ends(&mut world, namespace);
+        terminate_one(&mut world, namespace);
         assert_eq!((count(&world, "a"), count(&world, "b")), (5, 5));
     }
 }
@@ -78,9 +78,9 @@ fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() 
 #[test]
 fn slots_that_are_granted_together_are_shared_fairly_too() {
     let mut world = world(&[]);
-    ask_often(&mut world, "a", 6, "gpu=1");
-    ask(&mut world, "a", "other-shape", "gpu=2");
-    ask_often(&mut world, "b", 6, "gpu=1");
+    submit_many(&mut world, "a", 6, "gpu=1");
+    submit(&mut world, "a", "other-shape", "gpu=2");
+    submit_many(&mut world, "b", 6, "gpu=1");
     world.server.create_limit(limit("gpu"), fair(6));
     world.settle(5);
     assert_eq!((count(&world, "a"), count(&world, "b")), (3, 3));
@@ -89,19 +89,19 @@ fn slots_that_are_granted_together_are_shared_fairly_too() {
 #[test]
 fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
     let mut world = world(&[("gpu", 4)]);
-    ask_often(&mut world, "a", 7, "gpu=1");
-    ask_often(&mut world, "b", 3, "gpu=1");
-    one_ends(&mut world, "a");
+    submit_many(&mut world, "a", 7, "gpu=1");
+    submit_many(&mut world, "b", 3, "gpu=1");
+    terminate_one(&mut world, "a");
     assert_eq!((count(&world, "a"), count(&world, "b")), (3, 1));
     let waiters = world.controllers[0].ledger.waiters(&limit("gpu"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["b-1", "b-2", "a-4", "a-5", "a-6"]);
     assert_eq!(
-        told(&world, "uid-a-5"),
+        status_message(&world, "uid-a-5"),
         "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
     );
     assert_eq!(
-        told(&world, "uid-b-2"),
+        status_message(&world, "uid-b-2"),
         "limit ns/gpu is full; 4 of 4 slots are held, 1 by this namespace; 1 ahead; held in this namespace by b-0"
     );
 }
@@ -109,28 +109,28 @@ fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
 #[test]
 fn priority_counts_more_than_what_a_namespace_holds() {
     let mut world = world(&[("gpu", 2)]);
-    ask_often(&mut world, "a", 2, "gpu=1");
-    ask(&mut world, "b", "humble", "gpu=1");
+    submit_many(&mut world, "a", 2, "gpu=1");
+    submit(&mut world, "b", "humble", "gpu=1");
     let mut urgent = pod("urgent", "gpu=1");
     (urgent.namespace, urgent.priority) = ("a".into(), 1);
     world.server.put_pod(urgent);
     world.settle(1);
-    one_ends(&mut world, "a");
+    terminate_one(&mut world, "a");
     assert_eq!((count(&world, "a"), count(&world, "b")), (2, 0));
 }
 
 #[test]
 fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
     let mut world = world(&[("gpu", 6)]);
-    ask(&mut world, "a", "stays", "gpu=1");
+    submit(&mut world, "a", "stays", "gpu=1");
     world.settle(1);
-    ask_often(&mut world, "b", 40, "gpu=1");
+    submit_many(&mut world, "b", 40, "gpu=1");
     // `large` needs all the slots that `b` holds. Unless it kept its queue position, `b` would go
     // first as soon as `b` held nothing.
-    let large = ask(&mut world, "a", "large", "gpu=5");
+    let large = submit(&mut world, "a", "large", "gpu=5");
     world.settle(61);
     for _ in 0..5 {
-        one_ends(&mut world, "b");
+        terminate_one(&mut world, "b");
     }
     assert!(is_gate_open(&world, &large));
 }
@@ -140,13 +140,13 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
     for crashes in [false, true] {
         let mut world = world(&[("gpu", 6)]);
         for namespace in ["a", "b", "c"] {
-            ask_often(&mut world, namespace, 40, "gpu=1");
+            submit_many(&mut world, namespace, 40, "gpu=1");
         }
         // `large` is older than all other waiting requests in its namespace.
         let mut large = pod("large", "gpu=6");
         (large.namespace, large.arrival) = ("a".into(), Micros(1_000_000_000_001));
         let large = world.server.put_pod(large).uid;
-        let mut dice = Dice::new(7);
+        let mut rng = Dice::new(7);
         let mut rounds = 0;
         while !is_gate_open(&world, &large) {
             rounds += 1;
@@ -154,8 +154,8 @@ fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
                 rounds < 60,
                 "still waiting after {rounds} others terminated"
             );
-            let namespace = ["a", "b", "c"][dice.roll(3) as usize];
-            one_ends(&mut world, namespace);
+            let namespace = ["a", "b", "c"][rng.roll(3) as usize];
+            terminate_one(&mut world, namespace);
             world.settle(4);
             if crashes && rounds == 16 {
                 world.crash(0);
@@ -176,7 +176,7 @@ fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
         ..fair(12)
     };
     world.server.create_limit(limit("gpu"), spec);
-    let mut dice = Dice::new(seed);
+    let mut rng = Dice::new(seed);
     let mut number = 0;
     let held = |world: &World, namespace: &str| -> u64 {
         let entries = status(world, "gpu").entries();
@@ -192,16 +192,16 @@ fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
             for _ in theirs.filter(|it| !it.is_gate_open()).count()..4 {
                 number += 1;
                 let slots = if is_mixed {
-                    1 + dice.roll(largest)
+                    1 + rng.roll(largest)
                 } else {
                     largest
                 };
                 let (name, slots) = (format!("p{number}"), format!("gpu={slots}"));
-                ask(&mut world, namespace, &name, &slots);
+                submit(&mut world, namespace, &name, &slots);
             }
         }
-        let ends = ["a", "b"][dice.roll(2) as usize];
-        one_ends(&mut world, ends);
+        let victim = ["a", "b"][rng.roll(2) as usize];
+        terminate_one(&mut world, victim);
         if round >= 60 {
             rounds.push((held(&world, "a"), held(&world, "b")));
         }
@@ -236,14 +236,14 @@ fn among_several_fair_limits_the_one_with_the_largest_share_counts() {
     };
     world.server.create_limit(limit("door"), free);
     // Half of `net` is more than four tenths of `gpu`.
-    ask(&mut world, "a", "a-net", "net=1");
-    ask(&mut world, "b", "b-gpu", "gpu=4");
-    ask(&mut world, "c", "holder", "door=1");
+    submit(&mut world, "a", "a-net", "net=1");
+    submit(&mut world, "b", "b-gpu", "gpu=4");
+    submit(&mut world, "c", "holder", "door=1");
     world.settle(1);
-    ask(&mut world, "a", "a-both", "gpu=1, net=1, door=1");
-    ask(&mut world, "b", "b-one", "gpu=1, door=1");
+    submit(&mut world, "a", "a-both", "gpu=1, net=1, door=1");
+    submit(&mut world, "b", "b-one", "gpu=1, door=1");
     // A request that names no fair limit is ordered as if its namespace held no slots.
-    ask(&mut world, "b", "b-none", "door=1");
+    submit(&mut world, "b", "b-none", "door=1");
     world.settle(1);
     let waiters = world.controllers[0].ledger.waiters(&limit("door"));
     let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
@@ -266,6 +266,6 @@ fn the_limits_of_a_familys_workers_share_fairly_too() {
         create(&mut world, view);
         world.settle(1);
     }
-    one_ends(&mut world, "a");
+    terminate_one(&mut world, "a");
     assert_eq!((count(&world, "a"), count(&world, "b")), (1, 1));
 }

@@ -4,12 +4,12 @@
 use super::super::*;
 use super::claims::phase;
 use super::server::limit;
-use super::words::{end, has_ended, is_gate_open, world};
+use super::words::{has_terminated, is_gate_open, terminate, world};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
 /// Returns a world in which a pod holds the only slot of `gpu`.
-fn taken() -> (World, Uid) {
+fn full_world() -> (World, Uid) {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(1));
     let holder = world.server.put_pod(pod("holder", "gpu=1")).uid;
@@ -34,7 +34,7 @@ fn deploy(world: &mut World, name: &str, seconds: u64) -> Uid {
 }
 
 fn has_failed(world: &World, uid: &Uid) -> bool {
-    has_ended(world, uid) && !is_gate_open(world, uid)
+    has_terminated(world, uid) && !is_gate_open(world, uid)
 }
 
 fn failed(world: &World, uids: &[Uid]) -> Vec<bool> {
@@ -44,7 +44,7 @@ fn failed(world: &World, uids: &[Uid]) -> Vec<bool> {
 #[test]
 fn of_four_waiting_requests_of_one_name_only_the_newest_runs() {
     for seconds in [0, 1] {
-        let (mut world, holder) = taken();
+        let (mut world, holder) = full_world();
         let all: Vec<Uid> = ["a", "b", "c", "d"]
             .map(|name| {
                 let uid = deploy(&mut world, name, seconds);
@@ -53,13 +53,13 @@ fn of_four_waiting_requests_of_one_name_only_the_newest_runs() {
             })
             .into();
         let other = create(&mut world, pod("other", "gpu=1"), "test", 1);
-        let mut abroad = pod("abroad", "gpu=1");
-        abroad.namespace = "elsewhere".into();
-        let abroad = create(&mut world, abroad, "deploy", 1);
+        let mut foreign = pod("abroad", "gpu=1");
+        foreign.namespace = "elsewhere".into();
+        let foreign = create(&mut world, foreign, "deploy", 1);
         world.settle(2);
         assert_eq!(failed(&world, &all), [true, true, true, false]);
-        assert_eq!(failed(&world, &[other, abroad]), [false, false]);
-        end(&mut world, &holder);
+        assert_eq!(failed(&world, &[other, foreign]), [false, false]);
+        terminate(&mut world, &holder);
         world.settle(2);
         assert!(is_gate_open(&world, &all[3]));
     }
@@ -68,7 +68,7 @@ fn of_four_waiting_requests_of_one_name_only_the_newest_runs() {
 #[test]
 fn a_new_controller_also_lets_only_the_newest_request_wait() {
     for seconds in [0, 1] {
-        let (mut world, _) = taken();
+        let (mut world, _) = full_world();
         world.controllers.clear();
         let all = ["a", "b", "c", "d"].map(|name| deploy(&mut world, name, seconds));
         let controller = world.start();
@@ -80,7 +80,7 @@ fn a_new_controller_also_lets_only_the_newest_request_wait() {
 
 #[test]
 fn pods_and_claims_of_one_name_replace_each_other() {
-    let (mut world, _) = taken();
+    let (mut world, _) = full_world();
     let first = create(&mut world, claim("first", "gpu=1"), "deploy", 1);
     world.settle(5);
     let second = deploy(&mut world, "second", 1);
@@ -94,7 +94,7 @@ fn pods_and_claims_of_one_name_replace_each_other() {
 
 #[test]
 fn claims_of_the_same_second_all_wait_if_their_order_is_unknown() {
-    let (mut world, _) = taken();
+    let (mut world, _) = full_world();
     world.controllers.clear();
     let older = create(&mut world, claim("older", "gpu=1"), "deploy", 1);
     let newer = create(&mut world, claim("newer", "gpu=1"), "deploy", 0);
@@ -113,7 +113,7 @@ fn claims_of_the_same_second_all_wait_if_their_order_is_unknown() {
 
 #[test]
 fn a_newer_request_that_cannot_be_granted_now_ends_no_older_one() {
-    let (mut world, _) = taken();
+    let (mut world, _) = full_world();
     let old = deploy(&mut world, "old", 1);
     create(&mut world, pod("too-large", "gpu=2"), "deploy", 1);
     create(&mut world, pod("careless", "gpu=1, nowhere=1"), "deploy", 1);
@@ -136,17 +136,17 @@ fn a_holder_is_left_alone_and_a_request_that_has_ended_stays_ended() {
     let waits = deploy(&mut world, "waits", 1);
     let newest = deploy(&mut world, "newest", 1);
     world.settle(1);
-    assert!(!has_ended(&world, &runs));
+    assert!(!has_terminated(&world, &runs));
     assert!(has_failed(&world, &waits));
     world.server.delete_pod(&newest);
-    end(&mut world, &runs);
+    terminate(&mut world, &runs);
     world.settle(2);
     assert!(has_failed(&world, &waits) && !is_gate_open(&world, &waits));
 }
 
 #[test]
 fn the_next_leader_fails_a_pod_whose_request_was_given_up() {
-    let (mut world, _) = taken();
+    let (mut world, _) = full_world();
     let old = deploy(&mut world, "old", 1);
     world.settle(1);
     world.denied.push(PatchKind::Fail);

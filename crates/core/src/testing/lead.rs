@@ -43,7 +43,7 @@ fn effects(ledger: &mut Ledger) -> Vec<Effect> {
     std::iter::from_fn(|| ledger.poll_effect()).collect()
 }
 
-fn see(ledger: &mut Ledger, tick: u64, object: &LimitObject) {
+fn observe(ledger: &mut Ledger, tick: u64, object: &LimitObject) {
     ledger.handle(now(tick), Command::LimitSeen(Box::new(object.clone())));
 }
 
@@ -56,24 +56,24 @@ fn statuses(effects: &[Effect]) -> Vec<&StatusWrite> {
 }
 
 /// Returns a follower that has observed `gpu` and pod `a`, which is waiting for it.
-fn informed(server: &mut Server) -> Ledger {
+fn primed_follower(server: &mut Server) -> Ledger {
     let object = fenced(server);
     let mut ledger = follower();
-    see(&mut ledger, 1, &object);
+    observe(&mut ledger, 1, &object);
     ledger.handle(now(1), Command::RequestSeen(Box::new(pod("a", "gpu"))));
     ledger
 }
 
 /// Like [`primed_follower`], but the ledger is the leader in epoch 2.
 fn leader(server: &mut Server) -> Ledger {
-    let mut ledger = informed(server);
+    let mut ledger = primed_follower(server);
     ledger.handle(now(1), Command::Lead { epoch: Epoch(2) });
     ledger
 }
 
 #[test]
 fn a_follower_reads_everything_and_asks_for_nothing() {
-    let mut ledger = informed(&mut Server::default());
+    let mut ledger = primed_follower(&mut Server::default());
     ledger.handle(now(9_000), Command::Tick);
     assert_eq!(effects(&mut ledger), []);
     assert_eq!(ledger.poll_deadline(), None);
@@ -83,9 +83,13 @@ fn a_follower_reads_everything_and_asks_for_nothing() {
         "above the other leader's epoch"
     );
     ledger.handle(now(9_001), Command::Lead { epoch: Epoch(2) });
-    let asked = effects(&mut ledger);
-    let written = statuses(&asked);
-    assert_eq!(written.len(), 1, "the leader grants immediately: {asked:?}");
+    let emitted = effects(&mut ledger);
+    let written = statuses(&emitted);
+    assert_eq!(
+        written.len(),
+        1,
+        "the leader grants immediately: {emitted:?}"
+    );
     assert_eq!(written[0].status.leases.len(), 1);
     let term = (written[0].status.epoch, written[0].status.leader.clone());
     assert_eq!(term, (Epoch(2), Some("p".into())));
@@ -96,7 +100,7 @@ fn a_follower_forgets_deleted_requests() {
     let mut server = Server::default();
     let object = fenced(&mut server);
     let mut ledger = follower();
-    see(&mut ledger, 1, &object);
+    observe(&mut ledger, 1, &object);
     for index in 0..100 {
         let mut view = pod(&format!("a{index}"), "gpu");
         ledger.handle(now(index + 1), Command::RequestSeen(Box::new(view.clone())));
@@ -129,24 +133,28 @@ fn a_status_of_a_later_term_stops_everything_until_the_epoch_is_raised() {
         (9, "p", true),
     ] {
         let mut rival = ledger.clone();
-        let mut shown = other.clone();
-        shown.version = Version(1_000);
-        shown.status = Parsed::Read(written(epoch, writer).into());
-        see(&mut rival, 2, &shown);
+        let mut observed = other.clone();
+        observed.version = Version(1_000);
+        observed.status = Parsed::Read(written(epoch, writer).into());
+        observe(&mut rival, 2, &observed);
         assert_eq!(rival.leads(), !stops, "epoch {epoch} of {writer}");
-        let asked = effects(&mut rival);
+        let emitted = effects(&mut rival);
         assert_eq!(
-            asked.is_empty(),
+            emitted.is_empty(),
             stops,
-            "epoch {epoch} of {writer}: {asked:?}"
+            "epoch {epoch} of {writer}: {emitted:?}"
         );
         if stops {
             let needed = rival.epoch_needed();
             assert_eq!(needed, Epoch(epoch + u64::from(writer != "p")));
             rival.handle(now(3), Command::Lead { epoch: needed });
-            let asked = effects(&mut rival);
-            assert!(statuses(&asked).iter().all(|it| it.status.epoch == needed));
-            assert!(!asked.is_empty(), "the leader resumes");
+            let emitted = effects(&mut rival);
+            assert!(
+                statuses(&emitted)
+                    .iter()
+                    .all(|it| it.status.epoch == needed)
+            );
+            assert!(!emitted.is_empty(), "the leader resumes");
         }
     }
     assert!(!effects(&mut ledger).is_empty());
@@ -156,26 +164,31 @@ fn a_status_of_a_later_term_stops_everything_until_the_epoch_is_raised() {
 fn a_limit_with_an_absurd_epoch_is_quarantined_alone() {
     let mut server = Server::default();
     let mut ledger = leader(&mut server);
-    let mut absurd = server.create_limit(limit("db"), limit_spec(1));
-    absurd.status = Parsed::Read(written(bounds::EPOCH_AHEAD_MAX * 2, "q").into());
-    see(&mut ledger, 2, &absurd);
+    let mut implausible = server.create_limit(limit("db"), limit_spec(1));
+    implausible.status = Parsed::Read(written(bounds::EPOCH_AHEAD_MAX * 2, "q").into());
+    observe(&mut ledger, 2, &implausible);
     ledger.handle(now(2), Command::RequestSeen(Box::new(pod("b", "db"))));
     assert!(ledger.leads());
-    let asked = effects(&mut ledger);
-    let written: Vec<_> = statuses(&asked).iter().map(|it| it.limit.clone()).collect();
+    let emitted = effects(&mut ledger);
+    let written: Vec<_> = statuses(&emitted)
+        .iter()
+        .map(|it| it.limit.clone())
+        .collect();
     assert_eq!(written, [limit("gpu")]);
-    let told = asked.iter().any(|effect| {
+    let reported = emitted.iter().any(|effect| {
         matches!(effect, Effect::Event(event) if event.reason == "Quarantined" && event.note.contains("status.epoch"))
     });
-    assert!(told, "{asked:?}");
+    assert!(reported, "{emitted:?}");
 }
 
 /// Returns a leader that has observed the lease of `a` and then an edit of `a`, so it must abort
 /// the grant.
 fn edited(server: &mut Server) -> (Ledger, LimitObject, RequestView) {
     let mut ledger = leader(server);
-    let asked = effects(&mut ledger);
-    let write = asked.iter().find(|it| matches!(it, Effect::WriteStatus(_)));
+    let emitted = effects(&mut ledger);
+    let write = emitted
+        .iter()
+        .find(|it| matches!(it, Effect::WriteStatus(_)));
     let written = server.answer(write.unwrap()).unwrap();
     ledger.handle(now(2), written);
     // The patch that opens the gate is in flight. The server will reject it because of the
@@ -196,14 +209,14 @@ fn raises(effects: &[Effect]) -> usize {
 fn an_abort_needs_live_reads_of_the_request_and_its_limits() {
     let mut server = Server::default();
     let (mut ledger, object, view) = edited(&mut server);
-    let asked = effects(&mut ledger);
-    assert_eq!(raises(&asked), 0, "{asked:?}");
+    let emitted = effects(&mut ledger);
+    assert_eq!(raises(&emitted), 0, "{emitted:?}");
     assert!(
-        asked.contains(&Effect::ReadLimit(limit("gpu"))),
-        "{asked:?}"
+        emitted.contains(&Effect::ReadLimit(limit("gpu"))),
+        "{emitted:?}"
     );
     let read = |effect: &Effect| matches!(effect, Effect::ReadRequest { .. });
-    assert!(asked.iter().any(read), "{asked:?}");
+    assert!(emitted.iter().any(read), "{emitted:?}");
     let found = Found::Present(Box::new(view.clone()));
     let uid = view.uid.clone();
     ledger.handle(now(4), Command::RequestRead { uid, found });

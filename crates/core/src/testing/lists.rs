@@ -23,8 +23,8 @@ fn create(world: &mut World, name: &str) {
 }
 
 /// Creates a pod that requests these slots, and asserts that it starts.
-fn holder(world: &mut World, name: &str, asks: &str) -> Uid {
-    let uid = world.server.put_pod(pod(name, asks)).uid;
+fn holder(world: &mut World, name: &str, slots: &str) -> Uid {
+    let uid = world.server.put_pod(pod(name, slots)).uid;
     world.settle(1);
     assert!(is_gate_open(world, &uid), "{name} is still waiting");
     uid
@@ -77,25 +77,29 @@ fn a_limit_that_let_pods_through_uncounted_needs_a_list() {
 
 /// Executes the ledger's effects and delivers all changes until it requests a list. Returns the
 /// response to that list without delivering it.
-fn until_listed(ledger: &mut Ledger, server: &mut Server, shown: &mut usize) -> Option<Command> {
+fn until_listed(
+    ledger: &mut Ledger,
+    server: &mut Server,
+    delivered: &mut usize,
+) -> Option<Command> {
     let now = Now {
         tick: Tick(1_000),
         server: Micros(1_000_000),
     };
     loop {
-        if let Some(entry) = server.log.get(*shown) {
-            *shown += 1;
-            if let Some(news) = entry.change.news() {
-                ledger.handle(now, news);
+        if let Some(entry) = server.log.get(*delivered) {
+            *delivered += 1;
+            if let Some(event) = entry.change.news() {
+                ledger.handle(now, event);
             }
         } else {
             let effect = ledger.poll_effect()?;
-            let answer = server.answer(&effect);
+            let response = server.answer(&effect);
             if matches!(effect, Effect::ListRequests { .. }) {
-                return answer;
+                return response;
             }
-            if let Some(answer) = answer {
-                ledger.handle(now, answer);
+            if let Some(response) = response {
+                ledger.handle(now, response);
             }
         }
     }
@@ -104,17 +108,17 @@ fn until_listed(ledger: &mut Ledger, server: &mut Server, shown: &mut usize) -> 
 #[test]
 fn a_list_does_not_bring_back_a_claim_that_was_deleted_since_it_began() {
     let mut server = Server::default();
-    let mut shown = 0;
+    let mut delivered = 0;
     let mut ledger = follower();
     ledger.handle(Now::default(), Command::Lead { epoch: Epoch(1) });
     server.create_limit(limit("gpu"), limit_spec(1));
     let deleted = server.put_pod(claim("deleted", "gpu=1")).uid;
-    let listed = until_listed(&mut ledger, &mut server, &mut shown).unwrap();
+    let listed = until_listed(&mut ledger, &mut server, &mut delivered).unwrap();
     server.delete_pod(&deleted);
-    assert!(until_listed(&mut ledger, &mut server, &mut shown).is_none());
+    assert!(until_listed(&mut ledger, &mut server, &mut delivered).is_none());
     ledger.handle(Now::default(), listed);
     assert_eq!(ledger.request_state(&deleted), None);
     let next = server.put_pod(claim("next", "gpu=1")).uid;
-    until_listed(&mut ledger, &mut server, &mut shown);
+    until_listed(&mut ledger, &mut server, &mut delivered);
     assert!(server.pods[&next].is_gate_open());
 }

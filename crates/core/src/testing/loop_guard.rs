@@ -1,7 +1,7 @@
 //! Tests that a reconcile loop suspends only the affected object, and only temporarily.
 
 use super::super::bounds::{LOOKS_UNCOUNTED, POOL_LOOKS_MAX, REQUEST_LOOKS_MAX};
-use super::super::loop_guard::Looked;
+use super::super::loop_guard::ReconcileKey;
 use super::super::*;
 use super::pod;
 use super::server::limit;
@@ -12,11 +12,11 @@ use super::world::World;
 fn paused() -> World {
     let mut world = world(&[("gpu", 20), ("db", 20)]);
     world.settle(1);
-    grants(&mut world, Mode::Paused);
+    set_mode(&mut world, Mode::Paused);
     world
 }
 
-fn grants(world: &mut World, mode: Mode) {
+fn set_mode(world: &mut World, mode: Mode) {
     for name in ["gpu", "db"] {
         edit(world, name, |spec| spec.mode = mode);
     }
@@ -24,12 +24,12 @@ fn grants(world: &mut World, mode: Mode) {
 }
 
 /// Simulates a buggy rule that keeps reconciling the same object within one pass.
-fn look_without_end(world: &mut World, object: &Looked, most: usize) {
+fn reconcile_forever(world: &mut World, object: &ReconcileKey, max: usize) {
     let ledger = &mut world.controllers[0].ledger;
-    let looks = (0..)
-        .take_while(|_| ledger.may_look(|| object.clone()))
+    let reconciles = (0..)
+        .take_while(|_| ledger.may_reconcile(|| object.clone()))
         .count();
-    assert!(looks <= LOOKS_UNCOUNTED + most, "{looks}");
+    assert!(reconciles <= LOOKS_UNCOUNTED + max, "{reconciles}");
 }
 
 #[test]
@@ -41,18 +41,21 @@ fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
     };
     let uids: Vec<Uid> = (1..10).map(&mut create).collect();
     world.settle(2);
-    let looked = Looked::Request(uids[6].clone());
-    look_without_end(&mut world, &looked, REQUEST_LOOKS_MAX);
-    grants(&mut world, Mode::Active);
+    let key = ReconcileKey::Request(uids[6].clone());
+    reconcile_forever(&mut world, &key, REQUEST_LOOKS_MAX);
+    set_mode(&mut world, Mode::Active);
     let waiting: Vec<&Uid> = uids.iter().filter(|it| !is_gate_open(&world, it)).collect();
     assert_eq!(waiting, [&uids[6]], "only p7 is waiting");
     let endless = RequestState::Waiting(Some(Cause::Endless));
     assert_eq!(state(&world, &uids[6]), Some(endless));
-    let told = world.controllers[0].ledger.take_stats().endless;
-    assert!(told.iter().any(|it| it.contains("/p7 (")), "{told:?}");
+    let reported = world.controllers[0].ledger.take_stats().endless;
+    assert!(
+        reported.iter().any(|it| it.contains("/p7 (")),
+        "{reported:?}"
+    );
     world.settle(10);
-    let told = |event: &String| event.starts_with("ControllerError ");
-    assert!(world.told.iter().any(told), "{:?}", world.told);
+    let reported = |event: &String| event.starts_with("ControllerError ");
+    assert!(world.events.iter().any(reported), "{:?}", world.events);
     // The bug does not recur after the suspension.
     world.settle(61);
     assert!(is_gate_open(&world, &uids[6]));
@@ -61,9 +64,9 @@ fn a_request_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
 #[test]
 fn a_limit_that_is_looked_at_endlessly_is_set_aside_for_a_while() {
     let mut world = paused();
-    let looked = Looked::Limit(limit("db"));
-    look_without_end(&mut world, &looked, POOL_LOOKS_MAX);
-    grants(&mut world, Mode::Active);
+    let key = ReconcileKey::Limit(limit("db"));
+    reconcile_forever(&mut world, &key, POOL_LOOKS_MAX);
+    set_mode(&mut world, Mode::Active);
     let gpu = world.server.put_pod(pod("a", "gpu=1")).uid;
     let db = world.server.put_pod(pod("b", "db=1")).uid;
     world.settle(5);

@@ -71,7 +71,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
         version: Version(1),
         arrival: Micros(1),
         priority: 0,
-        ask: Ask::Wants(Wants {
+        ask: Ask::Wants(ParsedRequest {
             mentions: mentions.into(),
             ignore_missing: false,
             timeout: None,

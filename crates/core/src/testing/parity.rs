@@ -2,9 +2,9 @@
 //! that could apply to the core.
 
 use super::super::*;
-use super::claims::{claim, create, patient, phase, release, renew};
+use super::claims::{claim, claim_with_timeout, create, phase, release, renew};
 use super::server::limit;
-use super::words::{edit, holders, is_gate_open, release_by_word, world};
+use super::words::{edit, holders, is_gate_open, operator_release, world};
 use super::world::World;
 use super::{limit_spec, pod};
 
@@ -76,7 +76,7 @@ fn a_timeout_counts_from_the_creation_and_not_from_the_head_of_the_queue() {
     create(&mut world, claim("one", "gpu=1", 600));
     world.settle(1);
     create(&mut world, claim("patient", "gpu=1", 600));
-    let hasty = create(&mut world, patient("hasty", 1));
+    let hasty = create(&mut world, claim_with_timeout("hasty", 1));
     world.settle(3);
     assert_eq!(phase(&world, &hasty), Some(ClaimPhase::TimedOut));
 }
@@ -90,7 +90,7 @@ fn however_often_one_claim_is_released_it_frees_its_own_slot_only() {
     // The claim is released by its holder, by an operator, and by its holder again while a response
     // is lost. It is then deleted.
     release(&mut world, &one);
-    release_by_word(&mut world, "gpu", &one);
+    operator_release(&mut world, "gpu", &one);
     world.lose_next = true;
     release(&mut world, &one);
     world.step();
@@ -220,7 +220,7 @@ fn twelve_failed_tries_do_not_make_the_next_request_wait_longer() {
     let one = create(&mut world, claim("one", "gpu=1", 600));
     world.settle(1);
     for number in 0..12 {
-        create(&mut world, patient(&format!("hasty{number}"), 0));
+        create(&mut world, claim_with_timeout(&format!("hasty{number}"), 0));
     }
     world.settle(2);
     let next = create(&mut world, pod("next", "gpu=1"));

@@ -6,7 +6,7 @@ use super::super::server::set_attempt;
 use super::super::*;
 use super::random::family;
 use super::server::limit;
-use super::words::{SUSPENDED, also_asks, edit, edited, end, status};
+use super::words::{SUSPENDED, add_mention, edit, edited, status, terminate};
 use super::world::World;
 use super::{claim, limit_spec, lock, pod};
 
@@ -20,16 +20,24 @@ pub(super) fn operator_acts(world: &mut World) {
 }
 
 /// Returns a random pod or claim that matches `predicate`.
-fn some(world: &mut World, which: impl Fn(&RequestView) -> bool) -> Option<RequestView> {
-    let found: Vec<_> = world.server.pods.values().filter(|it| which(it)).collect();
-    world.dice.pick(&found).map(|view| (*view).clone())
+fn pick_request(
+    world: &mut World,
+    predicate: impl Fn(&RequestView) -> bool,
+) -> Option<RequestView> {
+    let found: Vec<_> = world
+        .server
+        .pods
+        .values()
+        .filter(|it| predicate(it))
+        .collect();
+    world.rng.pick(&found).map(|view| (*view).clone())
 }
 
 pub(super) fn kubelet_acts(world: &mut World) {
     // Rare, so that some pods of deleted Jobs outlive the settle time.
-    if world.dice.one_in(40) {
+    if world.rng.one_in(40) {
         let first = world.server.left_pods.keys().next().cloned();
-        first.inspect(|job| world.server.end_left_pods(job));
+        first.inspect(|job| world.server.terminate_orphaned_pods(job));
     }
     let runs = |pod: &RequestView| {
         pod.is_gate_open() && pod.progress.phase == PodPhase::Live && pod.claim.is_none()
@@ -39,38 +47,38 @@ pub(super) fn kubelet_acts(world: &mut World) {
     if !world.server.pods.values().any(runs) {
         return;
     }
-    let Some(mut view) = some(world, runs) else {
+    let Some(mut view) = pick_request(world, runs) else {
         return;
     };
     if view.node.is_none() {
         view.node = Some("node-1".into());
         view.progress.containers = Containers::SomeNotTerminated;
         world.server.put_pod(view);
-    } else if world.dice.one_in(3) {
-        end(world, &view.uid);
+    } else if world.rng.one_in(3) {
+        terminate(world, &view.uid);
     }
 }
 
 pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
     let frozen = world.unpatchable.clone();
-    let chosen = some(world, |pod| {
+    let chosen = pick_request(world, |pod| {
         !pod.is_gate_open() && pod.claim.is_none() && !frozen.contains(&pod.uid)
     });
     let names = ["gpu", "db", "net"];
-    let key = limit(names[world.dice.roll(3) as usize]);
-    match (world.dice.roll(23), chosen) {
+    let key = limit(names[world.rng.roll(3) as usize]);
+    match (world.rng.roll(23), chosen) {
         (0..=9, _) => create_pod(world, pods),
         (10, Some(view)) => {
             world.server.delete_pod(&view.uid);
         }
         (11 | 12, Some(view)) => edit_request(world, view),
         (13, _) => {
-            let slots = 1 + world.dice.roll(4);
+            let slots = 1 + world.rng.roll(4);
             world.server.edit_spec(&key, |spec| spec.capacity = slots);
         }
         (14, _) => {
             let mode = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
-            let mode = mode[world.dice.roll(4) as usize];
+            let mode = mode[world.rng.roll(4) as usize];
             world.server.edit_spec(&key, |spec| spec.mode = mode);
         }
         (15, _) => {
@@ -83,7 +91,7 @@ pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
                 }
             }
         }
-        (18, _) if world.dice.one_in(2) => sweep(world),
+        (18, _) if world.rng.one_in(2) => sweep(world),
         (18, _) => unlabel(world),
         (19, Some(mut view)) => {
             // The admission policy raises the attempt when the request is edited.
@@ -95,7 +103,7 @@ pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
             }
         }
         (20, _) => force_delete(world),
-        (22, _) if world.dice.one_in(2) => change_family(world),
+        (22, _) if world.rng.one_in(2) => change_family(world),
         (21, _) => {
             let limit = world.server.limits.get(&key);
             let is_granting = limit.is_some_and(|it| it.set_aside.is_none());
@@ -107,7 +115,7 @@ pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
 
 fn create_pod(world: &mut World, pods: &mut u64) {
     *pods += 1;
-    let asks = [
+    let choices = [
         "gpu=1",
         "gpu=2",
         "db=1",
@@ -127,44 +135,44 @@ fn create_pod(world: &mut World, pods: &mut u64) {
         "even=3",
         "even=1,gpu=1",
     ];
-    let slots = asks[world.dice.roll(asks.len() as u64) as usize];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
     let mut view = pod(&format!("pod-{pods}"), slots);
     view.arrival = world.server.clock;
-    view.priority = world.dice.roll(3) as i32;
+    view.priority = world.rng.roll(3) as i32;
     let labels = ["worker", "crew"].map(|label| {
-        let worker = ["w1", "w2", "w3"][world.dice.roll(3) as usize];
+        let worker = ["w1", "w2", "w3"][world.rng.roll(3) as usize];
         (label.into(), worker.into())
     });
     view.labels = Arc::new(labels.into());
     if let Ask::Wants(wants) = &mut view.ask {
-        if world.dice.one_in(10) {
-            wants.timeout = Some(Span::seconds(5 + world.dice.roll(60)));
+        if world.rng.one_in(10) {
+            wants.timeout = Some(Span::seconds(5 + world.rng.roll(60)));
             wants.fail_on_timeout = true;
         }
-        wants.ignore_missing = world.dice.one_in(6);
-        wants.only_latest = world.dice.one_in(8).then(|| "deploy".into());
+        wants.ignore_missing = world.rng.one_in(6);
+        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
         if wants.ignore_missing {
             Arc::make_mut(&mut view.text).if_missing = Some("Ignore".into());
         }
-        let amount = if world.dice.one_in(2) {
+        let amount = if world.rng.one_in(2) {
             Amount::Shared
         } else {
             Amount::Exclusive
         };
-        if world.dice.one_in(4) {
-            also_asks(wants, lock("deploy"), amount);
+        if world.rng.one_in(4) {
+            add_mention(wants, lock("deploy"), amount);
             Arc::make_mut(&mut view.text).locks = Some("deploy".into());
         }
     }
-    let asks_alone = matches!(&view.ask, Ask::Wants(wants) if wants.mentions.len() == 1);
-    if slots == "even=1" && asks_alone && world.dice.one_in(2) {
+    let is_single = matches!(&view.ask, Ask::Wants(wants) if wants.mentions.len() == 1);
+    if slots == "even=1" && is_single && world.rng.one_in(2) {
         view.namespace = "guest".into();
     }
     // A limit that requires proof for each pod never grants a whole Job.
-    if world.dice.one_in(4) && !slots.contains("proof") {
+    if world.rng.one_in(4) && !slots.contains("proof") {
         view.job = Some(SUSPENDED);
     }
-    if world.dice.one_in(12) {
+    if world.rng.one_in(12) {
         // The pod bypassed our admission policy, so it has no gate and no label.
         view.gates.ours = None;
         view.managed = false;
@@ -174,23 +182,23 @@ fn create_pod(world: &mut World, pods: &mut u64) {
 
 /// Switches the family to another label, to a plain limit, or back to a family.
 fn change_family(world: &mut World) {
-    let label = [None, Some("worker"), Some("crew")][world.dice.roll(3) as usize];
+    let label = [None, Some("worker"), Some("crew")][world.rng.roll(3) as usize];
     edit(world, "fam", |spec| spec.family = label.map(family));
 }
 
 /// Creates, renews, shrinks, releases or deletes a claim, as a client would.
 pub(super) fn holders_act(world: &mut World, claims: &mut u64) {
-    let chosen = some(world, |pod| pod.claim.is_some());
-    match (world.dice.roll(10), chosen) {
+    let chosen = pick_request(world, |pod| pod.claim.is_some());
+    match (world.rng.roll(10), chosen) {
         (0..=2, _) | (_, None) => create_claim(world, claims),
         (3..=5, Some(view)) => {
             // Lost renewals leave gaps in the sequence numbers.
-            let step = world.dice.between(1, 8);
+            let step = world.rng.between(1, 8);
             world.server.renew_claim(&view.uid, step);
         }
         (6, Some(view)) => {
-            let copies = u32::try_from(world.dice.roll(3)).unwrap();
-            world.server.keep_copies(&view.uid, copies);
+            let copies = u32::try_from(world.rng.roll(3)).unwrap();
+            world.server.shrink_claim(&view.uid, copies);
         }
         (7 | 8, Some(view)) => world.server.release_claim(&view.uid),
         (_, Some(view)) => {
@@ -201,7 +209,7 @@ pub(super) fn holders_act(world: &mut World, claims: &mut u64) {
 
 fn create_claim(world: &mut World, claims: &mut u64) {
     *claims += 1;
-    let asks = [
+    let choices = [
         "gpu=1",
         "gpu=2",
         "db=1",
@@ -212,7 +220,7 @@ fn create_claim(world: &mut World, claims: &mut u64) {
         "strict=1",
         "shared=1",
     ];
-    let slots = asks[world.dice.roll(asks.len() as u64) as usize];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
     let mut view = claim("claim", slots);
     view.uid = format!("uid-claim-{claims}").into();
     // Reuse names: pick the first one that no claim currently has.
@@ -221,23 +229,23 @@ fn create_claim(world: &mut World, claims: &mut u64) {
     view.name = names.find(is_free).unwrap_or(view.name);
     view.arrival = world.server.clock;
     if let Ask::Wants(wants) = &mut view.ask {
-        wants.deny_missing = world.dice.one_in(2);
-        wants.only_latest = world.dice.one_in(8).then(|| "deploy".into());
+        wants.deny_missing = world.rng.one_in(2);
+        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
         wants.timeout = world
-            .dice
+            .rng
             .one_in(4)
-            .then(|| Span::seconds(world.dice.roll(30)));
+            .then(|| Span::seconds(world.rng.roll(30)));
         wants.fail_on_timeout = true;
     }
     if let Some(claim) = &mut view.claim {
-        claim.lease = Some(Span::seconds(15 + world.dice.roll(20)));
+        claim.lease = Some(Span::seconds(15 + world.rng.roll(20)));
         claim.hold_max = world
-            .dice
+            .rng
             .one_in(6)
-            .then(|| Span::seconds(5 + world.dice.roll(30)));
-        let program = ["one", "two"][world.dice.roll(2) as usize];
-        claim.reuse = world.dice.one_in(3).then(|| Reuse {
-            copies: 1 + u32::try_from(world.dice.roll(3)).unwrap(),
+            .then(|| Span::seconds(5 + world.rng.roll(30)));
+        let program = ["one", "two"][world.rng.roll(2) as usize];
+        claim.reuse = world.rng.one_in(3).then(|| Reuse {
+            copies: 1 + u32::try_from(world.rng.roll(3)).unwrap(),
             ..Reuse::new(program.into(), ReusePurpose::Hold)
         });
     }
@@ -247,8 +255,8 @@ fn create_claim(world: &mut World, claims: &mut u64) {
 /// Labels running pods that bypassed our admission policy, as the controller's sweep does.
 pub(super) fn sweep(world: &mut World) {
     let pods = world.server.pods.values();
-    let past = pods.filter(|pod| pod.is_gate_open() && !pod.managed);
-    for mut view in past.cloned().collect::<Vec<_>>() {
+    let unlabelled = pods.filter(|pod| pod.is_gate_open() && !pod.managed);
+    for mut view in unlabelled.cloned().collect::<Vec<_>>() {
         view.managed = true;
         world.server.put_pod(view);
     }
@@ -260,8 +268,8 @@ fn edit_request(world: &mut World, view: RequestView) {
         // The other limits do not admit its namespace.
         return;
     }
-    let asks = ["gpu=1", "db=1", "net=2", "gpu=1,net=1"];
-    let slots = asks[world.dice.roll(asks.len() as u64) as usize];
+    let choices = ["gpu=1", "db=1", "net=2", "gpu=1,net=1"];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
     world.server.put_pod(edited(view, slots));
 }
 
@@ -279,7 +287,7 @@ fn unlabel(world: &mut World) {
 /// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
 /// it.
 fn force_delete(world: &mut World) {
-    let is_job = world.dice.one_in(2);
+    let is_job = world.rng.one_in(2);
     let pods = world.server.pods.values();
     let running = pods
         .filter(|pod| pod.is_gate_open() && pod.claim.is_none())
@@ -289,7 +297,7 @@ fn force_delete(world: &mut World) {
     if view.finalizer {
         view.deleting = true;
         let uid = world.server.put_pod(view).uid;
-        end(world, &uid);
+        terminate(world, &uid);
     } else {
         world.server.delete_pod(&view.uid);
     }

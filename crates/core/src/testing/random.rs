@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use super::super::*;
 use super::people::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
 pub use super::reached::Judge;
-use super::reached::{Reached, Reader};
+use super::reached::{Coverage, LogReader};
 use super::rules::Rules;
 use super::server::{entries, limit};
-use super::words::{edit, end};
+use super::words::{edit, terminate};
 use super::world::World;
-use super::wrong::Wrong;
+use super::wrong::SeededBug;
 use super::{limit_spec, lock, pod};
 
 const STEPS: u64 = 1_500;
@@ -22,13 +22,13 @@ const STEPS: u64 = 1_500;
 const FROZEN: usize = super::super::bounds::RECOUNT_RAISES_IN_FLIGHT + 1;
 
 /// Runs one history. Returns its coverage counts, or the violation that the checker found.
-fn run(seed: u64, judge: Judge, wrong: Option<Wrong>) -> Result<Reached, String> {
+fn run(seed: u64, judge: Judge, bug: Option<SeededBug>) -> Result<Coverage, String> {
     let controllers = 1 + (seed % 2) as usize;
-    let mut world = World::with(wrong, seed, 12, controllers);
+    let mut world = World::with_bug(bug, seed, 12, controllers);
     if seed.is_multiple_of(3) {
         world.server.rules = Rules::None;
     }
-    let mut reader = Reader::new(judge);
+    let mut reader = LogReader::new(judge);
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
         world.server.create_limit(limit(name), limit_spec(slots));
     }
@@ -41,37 +41,37 @@ fn run(seed: u64, judge: Judge, wrong: Option<Wrong>) -> Result<Reached, String>
     }
     let (mut pods, mut claims) = (0, 0);
     for step in 0..STEPS {
-        if step < STEPS * 3 / 4 && world.dice.one_in(14) {
+        if step < STEPS * 3 / 4 && world.rng.one_in(14) {
             user_acts(&mut world, &mut pods);
         }
-        if step < STEPS * 3 / 4 && world.dice.one_in(25) {
+        if step < STEPS * 3 / 4 && world.rng.one_in(25) {
             holders_act(&mut world, &mut claims);
         }
-        if world.dice.one_in(10) {
+        if world.rng.one_in(10) {
             kubelet_acts(&mut world);
         }
-        if world.dice.one_in(180) && step < STEPS * 3 / 4 {
-            let index = world.dice.roll(controllers as u64) as usize;
+        if world.rng.one_in(180) && step < STEPS * 3 / 4 {
+            let index = world.rng.roll(controllers as u64) as usize;
             world.crash(index);
         }
-        if world.dice.one_in(6) || !world.step() {
-            let pause = 1 + world.dice.roll(700);
-            world.advance(pause);
+        if world.rng.one_in(6) || !world.step() {
+            let delay = 1 + world.rng.roll(700);
+            world.advance(delay);
         }
         if let Err(violation) = reader.read(&world.server) {
-            let story = world.server.story(40);
-            return Err(format!("seed {seed} step {step}: {violation}\n{story}"));
+            let log = world.server.format_log(40);
+            return Err(format!("seed {seed} step {step}: {violation}\n{log}"));
         }
     }
     heal(seed, &mut world, &mut reader)?;
-    let mut reached = reader.reached;
+    let mut coverage = reader.coverage;
     for controller in &mut world.controllers {
         let stats = controller.ledger.take_stats();
-        reached.conflicts += stats.conflicts;
-        reached.unknown += stats.unknown;
-        reached.releases += stats.releases_confirmed + stats.releases_presumed;
+        coverage.conflicts += stats.conflicts;
+        coverage.unknown += stats.unknown;
+        coverage.releases += stats.releases_confirmed + stats.releases_presumed;
     }
-    Ok(reached)
+    Ok(coverage)
 }
 
 /// Returns a family spec that selects a pod's worker by `label`.
@@ -120,7 +120,7 @@ fn freeze_a_tenant(world: &mut World) {
 
 /// Stops all faults and terminates all running holders, then checks that every waiting request runs
 /// and no lease is leaked.
-fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String> {
+fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), String> {
     world.faults = 0;
     for (name, slots) in [("gpu", 2), ("db", 1), ("net", 3)] {
         if !world.server.limits.contains_key(&limit(name)) {
@@ -135,13 +135,13 @@ fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String>
     edit(world, "fam", |spec| spec.family = Some(family("worker")));
     sweep(world);
     world.settle(30);
-    everybody_is_counted(seed, world);
-    run_out(seed, world, reader)?;
+    assert_all_counted(seed, world);
+    terminate_all(seed, world, reader)?;
     // Allow time for presumed terminations to settle, idle worker limits to be deleted, and the
     // third worker to be registered.
     world.settle(200);
     operator_acts(world);
-    run_out(seed, world, reader)?;
+    terminate_all(seed, world, reader)?;
     world.settle(60);
     let stuck: Vec<String> = world
         .server
@@ -168,7 +168,7 @@ fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String>
     assert!(
         stuck.is_empty(),
         "seed {seed}: never granted: {stuck:#?}\n{}\n{unfenced:?}",
-        world.server.story(30)
+        world.server.format_log(30)
     );
     let others = |it: &&LimitObject| it.key != limit("tenant");
     for limit in world.server.limits.values().filter(others) {
@@ -186,26 +186,27 @@ fn heal(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String>
             held,
             0,
             "seed {seed}: leaked leases:\n{}\n{known:#?}",
-            world.server.story(30)
+            world.server.format_log(30)
         );
     }
     Ok(())
 }
 
 /// Terminates running holders until none remain.
-fn run_out(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), String> {
+fn terminate_all(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), String> {
     for _ in 0..120 {
         world.settle(20);
         reader.read(&world.server).map_err(|violation| {
-            let story = world.server.story(60);
-            format!("seed {seed} healing: {violation}\n{story}")
+            let log = world.server.format_log(60);
+            format!("seed {seed} healing: {violation}\n{log}")
         })?;
         let left: Vec<Uid> = world.server.left_pods.keys().cloned().collect();
-        left.iter().for_each(|job| world.server.end_left_pods(job));
+        left.iter()
+            .for_each(|job| world.server.terminate_orphaned_pods(job));
         let pods = world.server.pods.values();
         let opened = pods.filter(|pod| pod.is_gate_open());
         let uids: Vec<Uid> = opened.map(|pod| pod.uid.clone()).collect();
-        uids.iter().for_each(|uid| end(world, uid));
+        uids.iter().for_each(|uid| terminate(world, uid));
         let mut others = world
             .server
             .pods
@@ -222,7 +223,7 @@ fn run_out(seed: u64, world: &mut World, reader: &mut Reader) -> Result<(), Stri
 }
 
 /// Asserts that every fenced limit counts each of its running pods, with or without a grant record.
-fn everybody_is_counted(seed: u64, world: &World) {
+fn assert_all_counted(seed: u64, world: &World) {
     for pod in world.server.pods.values() {
         let Ask::Wants(wants) = &pod.ask else {
             continue;
@@ -244,10 +245,10 @@ fn everybody_is_counted(seed: u64, world: &World) {
                 let parent = lease.limit.parent().map(|it| it.0);
                 parent.as_ref() == Some(&mention.limit) || lease.limit == mention.limit
             };
-            let by_hand = pod.granted.is_none();
+            let unrecorded = pod.granted.is_none();
             let moved = mention.limit == limit("fam")
                 && pod.granted.iter().any(|it| it.leases.iter().any(of_family));
-            if !by_hand && !moved {
+            if !unrecorded && !moved {
                 continue;
             }
             let Some(limit) = world.server.limits.get(&place) else {
@@ -262,7 +263,7 @@ fn everybody_is_counted(seed: u64, world: &World) {
                 !counts || counted || limit.released.contains(&pod.uid),
                 "seed {seed}: {} is running but not counted by {place}\n{}",
                 pod.name,
-                world.server.story(40)
+                world.server.format_log(40)
             );
         }
     }
@@ -281,16 +282,16 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
         .unwrap_or(150);
     let mut total = BTreeMap::new();
     for seed in 0..seeds {
-        let reached = run(seed, judge(), None).unwrap_or_else(|violation| panic!("{violation}"));
+        let coverage = run(seed, judge(), None).unwrap_or_else(|violation| panic!("{violation}"));
         for (what, count) in [
-            ("open_gates", reached.open_gates),
-            ("aborts", reached.aborts),
-            ("adoptions", reached.adoptions),
-            ("conflicts", reached.conflicts),
-            ("unknown", reached.unknown),
-            ("releases", reached.releases),
-            ("claims granted", reached.claims_granted),
-            ("claims revoked", reached.revokes),
+            ("open_gates", coverage.open_gates),
+            ("aborts", coverage.aborts),
+            ("adoptions", coverage.adoptions),
+            ("conflicts", coverage.conflicts),
+            ("unknown", coverage.unknown),
+            ("releases", coverage.releases),
+            ("claims granted", coverage.claims_granted),
+            ("claims revoked", coverage.revokes),
         ] {
             *total.entry(what).or_insert(0_u64) += count;
         }
@@ -307,15 +308,15 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
 /// Runs histories with each seeded bug until the checker detects it. Returns the violation reported
 /// for the pods of a deleted Job.
 pub fn pods_left_unseen_are_found(judge: fn() -> Judge) -> String {
-    for (wrong, reason) in Wrong::OTHERS {
-        let found = found(wrong, judge);
-        assert!(found.contains(reason), "{wrong:?}: {found}");
+    for (bug, reason) in SeededBug::OTHERS {
+        let found = found(bug, judge);
+        assert!(found.contains(reason), "{bug:?}: {found}");
     }
-    found(Wrong::PodsLeftUnseen, judge)
+    found(SeededBug::OrphanedPodsIgnored, judge)
 }
 
 /// Returns the first violation that the checker reports in histories with this bug.
-fn found(wrong: Wrong, judge: fn() -> Judge) -> String {
-    let mut found = (0..150).filter_map(|seed| run(seed, judge(), Some(wrong)).err());
+fn found(bug: SeededBug, judge: fn() -> Judge) -> String {
+    let mut found = (0..150).filter_map(|seed| run(seed, judge(), Some(bug)).err());
     found.next().expect("no history exposed the seeded bug")
 }

@@ -9,18 +9,18 @@ use super::server::{Change, Entry, Server, entries};
 pub type Judge = Box<dyn FnMut(&Entry) -> Result<(), String>>;
 
 /// A cursor over a server's log.
-pub(super) struct Reader {
-    judge: Judge,
+pub(super) struct LogReader {
+    checker: Judge,
     read: usize,
     /// Pods and claims that have ever held slots.
-    told: BTreeSet<Uid>,
-    pub(super) reached: Reached,
+    granted: BTreeSet<Uid>,
+    pub(super) coverage: Coverage,
 }
 
 /// Counts of what happened in a run, so that a fault that never occurred does not count as
 /// tolerated.
 #[derive(Default, Debug)]
-pub(super) struct Reached {
+pub(super) struct Coverage {
     pub(super) open_gates: u64,
     pub(super) aborts: u64,
     pub(super) adoptions: u64,
@@ -31,13 +31,13 @@ pub(super) struct Reached {
     pub(super) revokes: u64,
 }
 
-impl Reader {
-    pub(super) fn new(judge: Judge) -> Self {
+impl LogReader {
+    pub(super) fn new(checker: Judge) -> Self {
         Self {
-            judge,
+            checker,
             read: 0,
-            told: BTreeSet::new(),
-            reached: Reached::default(),
+            granted: BTreeSet::new(),
+            coverage: Coverage::default(),
         }
     }
 
@@ -45,14 +45,14 @@ impl Reader {
     pub(super) fn read(&mut self, server: &Server) -> Result<(), String> {
         while let Some(entry) = server.log.get(self.read) {
             self.read += 1;
-            (self.judge)(entry)?;
+            (self.checker)(entry)?;
             self.count(&entry.change);
         }
         Ok(())
     }
 
     fn count(&mut self, change: &Change) {
-        let reached = &mut self.reached;
+        let coverage = &mut self.coverage;
         match change {
             Change::Limit {
                 now: Some(now),
@@ -65,22 +65,22 @@ impl Reader {
                 };
                 let adopted = entries(now)
                     .filter(is_new)
-                    .filter(|it| self.told.contains(&it.uid));
-                reached.adoptions += adopted.count() as u64;
+                    .filter(|it| self.granted.contains(&it.uid));
+                coverage.adoptions += adopted.count() as u64;
             }
             Change::Pod {
                 now: Some(now),
                 before: Some(before),
             } => {
-                reached.aborts += u64::from(before.attempt < now.attempt);
-                let is_told = now.is_gate_open() && now.granted.is_some();
-                reached.open_gates += u64::from(is_told && !before.is_gate_open());
+                coverage.aborts += u64::from(before.attempt < now.attempt);
+                let is_granted = now.is_gate_open() && now.granted.is_some();
+                coverage.open_gates += u64::from(is_granted && !before.is_gate_open());
                 let phase = |view: &RequestView| view.claim.as_ref().map(|claim| claim.phase);
                 let becomes = |it| u64::from(phase(before) != Some(it) && phase(now) == Some(it));
-                reached.claims_granted += becomes(ClaimPhase::Granted);
-                reached.revokes += becomes(ClaimPhase::Revoked);
+                coverage.claims_granted += becomes(ClaimPhase::Granted);
+                coverage.revokes += becomes(ClaimPhase::Revoked);
                 if now.is_gate_open() {
-                    self.told.insert(now.uid.clone());
+                    self.granted.insert(now.uid.clone());
                 }
             }
             _ => {}

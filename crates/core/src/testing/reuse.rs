@@ -9,7 +9,7 @@ use super::world::World;
 use super::{claim, limit_spec, pod};
 
 /// Creates a reusable claim.
-fn kept(world: &mut World, program: &str, name: &str, slots: &str) -> Uid {
+fn create_reusable(world: &mut World, program: &str, name: &str, slots: &str) -> Uid {
     let mut view = claim(name, slots);
     view.claim.as_mut().unwrap().reuse = Some(Reuse::new(program.into(), ReusePurpose::Hold));
     create(world, view)
@@ -23,8 +23,8 @@ fn is_recalled(world: &World, uid: &Uid) -> bool {
 
 fn recalled(world: &World) -> Vec<String> {
     let pods = world.server.pods.values();
-    let asked = pods.filter(|view| is_recalled(world, &view.uid));
-    asked.map(|view| view.name.to_string()).collect()
+    let matching = pods.filter(|view| is_recalled(world, &view.uid));
+    matching.map(|view| view.name.to_string()).collect()
 }
 
 /// Advances time while clients release their recalled claims.
@@ -61,7 +61,7 @@ fn shares(world: &World) -> Vec<(String, usize)> {
 fn a_program_is_asked_only_for_slots_that_other_requests_wait_for() {
     let mut world = world(&[("api", 3)]);
     for name in ["a1", "a2", "a3"] {
-        kept(&mut world, "a", name, "api=1");
+        create_reusable(&mut world, "a", name, "api=1");
     }
     world.settle(1);
     assert_eq!(recalled(&world), [""; 0], "no request is waiting");
@@ -80,7 +80,7 @@ fn a_program_is_asked_only_for_slots_that_other_requests_wait_for() {
 fn a_program_without_slots_goes_before_one_that_wants_more() {
     let mut world = world(&[("api", 2)]);
     for name in ["a1", "a2", "a3", "a4"] {
-        kept(&mut world, "a", name, "api=1");
+        create_reusable(&mut world, "a", name, "api=1");
     }
     world.settle(1);
     let waits = create(&mut world, pod("pod", "api=1"));
@@ -94,7 +94,7 @@ fn shares_of_programs_even_out_and_then_nothing_moves() {
     let mut world = world(&[("api", 6)]);
     for program in ["a", "b", "c"] {
         for number in 0..6 {
-            kept(&mut world, program, &format!("{program}{number}"), "api=1");
+            create_reusable(&mut world, program, &format!("{program}{number}"), "api=1");
         }
         run(&mut world, 200);
     }
@@ -110,16 +110,16 @@ fn shares_of_programs_even_out_and_then_nothing_moves() {
 #[test]
 fn programs_take_turns_where_there_is_one_slot() {
     let mut world = world(&[("api", 1)]);
-    kept(&mut world, "a", "a1", "api=1");
+    create_reusable(&mut world, "a", "a1", "api=1");
     world.settle(1);
-    kept(&mut world, "b", "b1", "api=1");
+    create_reusable(&mut world, "b", "b1", "api=1");
     run(&mut world, 60);
     assert_eq!(
         shares(&world),
         [("b".to_owned(), 1)],
         "a's time slice is over"
     );
-    kept(&mut world, "a", "a2", "api=1");
+    create_reusable(&mut world, "a", "a2", "api=1");
     world.drain();
     assert_eq!(recalled(&world), [""; 0], "b's time slice has just started");
     run(&mut world, 200);
@@ -130,7 +130,7 @@ fn programs_take_turns_where_there_is_one_slot() {
 fn a_limit_that_is_paused_or_shrunk_takes_back_what_it_would_not_grant() {
     let mut world = world(&[("api", 3)]);
     for name in ["a1", "a2", "a3"] {
-        kept(&mut world, "a", name, "api=1");
+        create_reusable(&mut world, "a", name, "api=1");
     }
     world.settle(1);
     edit(&mut world, "api", |spec| spec.capacity = 2);
@@ -150,7 +150,7 @@ fn a_program_learns_from_one_claim_that_a_limit_is_paused() {
     let mut world = world(&[("api", 9)]);
     for number in 0..3 {
         for program in ["a", "b", "c"] {
-            kept(&mut world, program, &format!("{program}{number}"), "api=1");
+            create_reusable(&mut world, program, &format!("{program}{number}"), "api=1");
         }
     }
     world.settle(1);
@@ -163,7 +163,7 @@ fn a_program_learns_from_one_claim_that_a_limit_is_paused() {
 fn each_acquisition_has_a_token_of_its_own() {
     let mut world = world(&[("api", 2)]);
     let before = status(&world, "api").last_token;
-    let one = kept(&mut world, "a", "a1", "api=1");
+    let one = create_reusable(&mut world, "a", "a1", "api=1");
     let two = create(&mut world, claim("b1", "api=1"));
     world.settle(1);
     let status = status(&world, "api");
@@ -201,7 +201,7 @@ fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
     world.settle(1);
     world.controllers.clear();
     world.wake(asleep);
-    let late = kept(&mut world, "a", "a1", "api=1");
+    let late = create_reusable(&mut world, "a", "a1", "api=1");
     world.settle(1);
     assert!(token(&world, &late) > before);
 }
@@ -209,7 +209,7 @@ fn tokens_grow_when_another_controller_has_recounted_a_recreated_limit() {
 #[test]
 fn a_slot_of_one_limit_is_not_asked_for_while_another_one_stays_full() {
     let mut world = world(&[("api", 1), ("db", 1)]);
-    kept(&mut world, "a", "a1", "api=1");
+    create_reusable(&mut world, "a", "a1", "api=1");
     let other = create(&mut world, claim("other", "db=1"));
     world.settle(1);
     let both = create(&mut world, pod("both", "api=1, db=1"));
@@ -225,7 +225,7 @@ fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
     // The client releases the recalled claim after this many milliseconds, or never.
     for delay in [None, Some(0), Some(800)] {
         let mut world = world(&[("api", 1)]);
-        kept(&mut world, "a", "a1", "api=1");
+        create_reusable(&mut world, "a", "a1", "api=1");
         world.settle(1);
         let mut view = claim("once", "api=1");
         if let Ask::Wants(wants) = &mut view.ask {
@@ -249,10 +249,10 @@ fn a_request_with_a_timeout_of_zero_waits_briefly_for_a_reused_slot() {
 fn a_claim_of_a_higher_priority_is_recalled_unless_such_a_request_is_waiting() {
     for (has_more_to_do, expected) in [(false, &["a1"][..]), (true, &[])] {
         let mut world = world(&[("api", 1)]);
-        kept(&mut world, "a", "a1", "api=1");
+        create_reusable(&mut world, "a", "a1", "api=1");
         world.settle(1);
         if has_more_to_do {
-            kept(&mut world, "a", "a2", "api=1");
+            create_reusable(&mut world, "a", "a2", "api=1");
         }
         let mut batch = pod("batch", "api=1");
         batch.priority = -10;

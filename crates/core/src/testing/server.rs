@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::super::*;
-use super::answers::unanswered;
+use super::answers::lost_response;
 use super::rules::{Rule, Rules, broken};
 use super::told::limit_line;
 
@@ -174,7 +174,7 @@ impl Server {
     pub fn report(&mut self, key: &LimitKey, units: Option<Units>) {
         let counted_at = Micros(0);
         self.change_limit(key, |it| {
-            it.outside = units.map(|units| Outside { units, counted_at });
+            it.outside = units.map(|units| ExternalUsage { units, counted_at });
         });
     }
 
@@ -213,14 +213,14 @@ impl Server {
     }
 
     /// Terminates the pods of a previously deleted Job.
-    pub(crate) fn end_left_pods(&mut self, uid: &Uid) {
+    pub(crate) fn terminate_orphaned_pods(&mut self, uid: &Uid) {
         if let Some(job) = self.left_pods.remove(uid) {
             self.record(Change::PodsLeftEnded(job));
         }
     }
 
     /// Formats the last `count` changes, one per line.
-    pub(crate) fn story(&self, most: usize) -> String {
+    pub(crate) fn format_log(&self, count: usize) -> String {
         let line = |entry: &Entry| match &entry.change {
             Change::Limit { now: Some(now), .. } => limit_line(now),
             Change::Limit { key, now: None, .. } => format!("{key} deleted"),
@@ -238,7 +238,7 @@ impl Server {
             }
             Change::PodsLeftEnded(job) => format!("the pods of {} have terminated", job.name),
         };
-        let skip = self.log.len().saturating_sub(most);
+        let skip = self.log.len().saturating_sub(count);
         self.log
             .iter()
             .skip(skip)
@@ -252,7 +252,7 @@ impl Server {
         fn found<T: Clone>(object: Option<&T>) -> Found<Box<T>> {
             object.map_or(Found::Absent, |it| Found::Present(Box::new(it.clone())))
         }
-        let mut answer = unanswered(effect)?;
+        let mut answer = lost_response(effect)?;
         match (effect, &mut answer) {
             (Effect::WriteStatus(write), Command::StatusWritten { outcome, .. }) => {
                 let refused = |rule| WriteOutcome::Invalid(format!("rule {rule:?}"));
@@ -344,7 +344,7 @@ impl Server {
     }
 
     /// Shrinks a granted claim to `copies` concurrent acquisitions, as its client would.
-    pub(crate) fn keep_copies(&mut self, uid: &Uid, copies: u32) {
+    pub(crate) fn shrink_claim(&mut self, uid: &Uid, copies: u32) {
         let Some(mut view) = self.pods.get(uid).cloned() else {
             return;
         };

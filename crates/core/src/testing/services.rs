@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::super::*;
 use super::pod;
-use super::words::{create, end, is_gate_open, world};
+use super::words::{create, is_gate_open, terminate, world};
 use super::world::World;
 
 /// Creates a pod of a Deployment, whose name contains the template hash.
@@ -31,7 +31,7 @@ fn reserved() -> (World, [Uid; 2], Uid) {
 fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
     let (mut world, web, large) = reserved();
     let other = of_deployment(&mut world, "api-1");
-    end(&mut world, &web[0]);
+    terminate(&mut world, &web[0]);
     world.settle(2);
     assert!(
         !is_gate_open(&world, &other),
@@ -43,13 +43,13 @@ fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
     assert!(is_gate_open(&world, &next));
     // The service has regained its previous slots and gets no more.
     assert!(!is_gate_open(&world, &more));
-    end(&mut world, &web[1]);
+    terminate(&mut world, &web[1]);
     world.settle(2);
     assert!(is_gate_open(&world, &more));
     assert!(!is_gate_open(&world, &large));
     // The service shuts down, so its pods are not replaced.
     for uid in [&next, &more] {
-        end(&mut world, uid);
+        terminate(&mut world, uid);
     }
     world.settle(2);
     assert!(is_gate_open(&world, &large));
@@ -58,7 +58,7 @@ fn a_pod_of_a_service_is_replaced_in_spite_of_a_reservation() {
 #[test]
 fn a_replacement_that_waits_during_a_change_of_leader_is_granted() {
     let (mut world, web, _) = reserved();
-    end(&mut world, &web[0]);
+    terminate(&mut world, &web[0]);
     world.settle(2);
     // The new leader does not know that the pod is a replacement.
     let next = {
@@ -76,14 +76,18 @@ fn a_replacement_that_waits_during_a_change_of_leader_is_granted() {
 fn a_pod_that_waits_for_a_reservation_is_told_for_whom_it_is() {
     let (mut world, web, _) = reserved();
     let other = of_deployment(&mut world, "api-1");
-    end(&mut world, &web[0]);
+    terminate(&mut world, &web[0]);
     world.settle(5);
     assert!(!is_gate_open(&world, &other));
-    let told = world
-        .told
+    let events = world
+        .events
         .iter()
         .filter(|it| it.starts_with("SlotsReserved"));
-    let told: Vec<&String> = told.collect();
-    let says = "capacity in limit ns/gpu is reserved for pod large, which requested 2;";
-    assert!(told.iter().any(|it| it.contains(says)), "{:?}", world.told);
+    let events: Vec<&String> = events.collect();
+    let expected = "capacity in limit ns/gpu is reserved for pod large, which requested 2;";
+    assert!(
+        events.iter().any(|it| it.contains(expected)),
+        "{:?}",
+        world.events
+    );
 }

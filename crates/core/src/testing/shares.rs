@@ -3,7 +3,7 @@
 
 use super::super::*;
 use super::claims::{create, phase};
-use super::words::{ask, edit, end, is_gate_open, world_of};
+use super::words::{edit, is_gate_open, submit, terminate, world_of};
 use super::world::World;
 use super::{claim, limit_spec, pod};
 
@@ -24,8 +24,8 @@ fn world(order: Order, net: u64) -> World {
     world_of([("gpu", shared), ("net", open)])
 }
 
-fn asks(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
-    let uid = ask(world, namespace, name, slots);
+fn submit_and_settle(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+    let uid = submit(world, namespace, name, slots);
     world.settle(1);
     uid
 }
@@ -38,17 +38,17 @@ const BACKFILL: Order = Order::Backfill {
 fn a_large_request_gets_its_turn_among_small_ones_of_its_namespace() {
     let mut world = world(BACKFILL, 1);
     let mut holders = vec![
-        asks(&mut world, "team", "a", "gpu=1"),
-        asks(&mut world, "team", "b", "gpu=1"),
+        submit_and_settle(&mut world, "team", "a", "gpu=1"),
+        submit_and_settle(&mut world, "team", "b", "gpu=1"),
     ];
-    let large = asks(&mut world, "team", "large", "gpu=2");
+    let large = submit_and_settle(&mut world, "team", "large", "gpu=2");
     for number in 0..100 {
-        let small = asks(&mut world, "team", &format!("s{number}"), "gpu=1");
+        let small = submit_and_settle(&mut world, "team", &format!("s{number}"), "gpu=1");
         holders.push(small);
         let next = holders.iter().position(|uid| is_gate_open(&world, uid));
         let Some(next) = next else { break };
         let next = holders.remove(next);
-        end(&mut world, &next);
+        terminate(&mut world, &next);
         world.settle(1);
     }
     assert!(is_gate_open(&world, &large));
@@ -58,10 +58,10 @@ fn a_large_request_gets_its_turn_among_small_ones_of_its_namespace() {
 fn a_request_that_waits_for_its_share_keeps_no_slots_from_others() {
     for order in [BACKFILL, Order::Strict] {
         let mut world = world(order, 1);
-        asks(&mut world, "team", "a", "gpu=2");
-        let waits = asks(&mut world, "team", "waits", "gpu=2, net=1");
+        submit_and_settle(&mut world, "team", "a", "gpu=2");
+        let waits = submit_and_settle(&mut world, "team", "waits", "gpu=2, net=1");
         world.settle(70);
-        let guest = asks(&mut world, "other", "guest", "gpu=2, net=1");
+        let guest = submit_and_settle(&mut world, "other", "guest", "gpu=2, net=1");
         assert!(is_gate_open(&world, &guest), "{order:?}");
         assert!(!is_gate_open(&world, &waits), "{order:?}");
     }
@@ -70,11 +70,11 @@ fn a_request_that_waits_for_its_share_keeps_no_slots_from_others() {
 #[test]
 fn strict_order_in_a_share_holds_on_all_limits_that_the_head_asks_for() {
     let mut world = world(Order::Strict, 2);
-    let holder = asks(&mut world, "team", "a", "gpu=2");
-    let head = asks(&mut world, "team", "head", "gpu=1, net=1");
-    let later = asks(&mut world, "team", "later", "net=1");
+    let holder = submit_and_settle(&mut world, "team", "a", "gpu=2");
+    let head = submit_and_settle(&mut world, "team", "head", "gpu=1, net=1");
+    let later = submit_and_settle(&mut world, "team", "later", "net=1");
     assert!(!is_gate_open(&world, &later));
-    end(&mut world, &holder);
+    terminate(&mut world, &holder);
     world.settle(1);
     assert!(is_gate_open(&world, &head) && is_gate_open(&world, &later));
 }
@@ -82,7 +82,7 @@ fn strict_order_in_a_share_holds_on_all_limits_that_the_head_asks_for() {
 #[test]
 fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
     let mut world = world(BACKFILL, 1);
-    let mut keep = |namespace: &str, name: &str| {
+    let mut create_reusable = |namespace: &str, name: &str| {
         let mut view = claim(name, "gpu=1");
         view.namespace = namespace.into();
         let reuse = Reuse::new(name.into(), ReusePurpose::Hold);
@@ -90,7 +90,7 @@ fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
         create(&mut world, view)
     };
     let [own, second, other] = [("team", "own"), ("team", "second"), ("other", "other")]
-        .map(|(namespace, name)| keep(namespace, name));
+        .map(|(namespace, name)| create_reusable(namespace, name));
     world.settle(1);
     let mut waits = pod("waits", "gpu=1");
     waits.namespace = "team".into();
@@ -100,14 +100,14 @@ fn a_program_gives_back_slots_for_another_request_of_its_namespace() {
         world.drain();
     }
     assert!(!is_gate_open(&world, &waits));
-    let is_asked = |uid: &Uid| {
+    let is_recalled = |uid: &Uid| {
         let view = &world.server.pods[uid];
         let reuse = view.claim.as_ref().and_then(|it| it.reuse.as_ref());
         reuse.is_some_and(|reuse| reuse.usable() == 0)
     };
-    assert!(is_asked(&own) != is_asked(&second), "one is enough");
+    assert!(is_recalled(&own) != is_recalled(&second), "one is enough");
     assert!(
-        !is_asked(&other),
+        !is_recalled(&other),
         "slots of another namespace would not help"
     );
 }

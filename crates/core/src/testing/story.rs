@@ -12,31 +12,31 @@ use std::sync::Arc;
 
 use super::super::*;
 use super::server::limit;
-use super::words::{SUSPENDED, also_asks, create, edit, edited, end, release_by_word};
+use super::words::{SUSPENDED, add_mention, create, edit, edited, operator_release, terminate};
 use super::world::World;
 use super::{claim, limit_spec, lock, pod};
 
 mod telling;
 
 /// A world that runs scenario commands and records a transcript.
-struct Teller {
+struct ScenarioRunner {
     world: World,
-    told_events: usize,
+    events_written: usize,
     /// Tokens numbered in order of appearance, so that transcripts do not depend on a clock.
     tokens: BTreeMap<Token, usize>,
 }
 
-impl Teller {
+impl ScenarioRunner {
     fn new() -> Self {
         Self {
             world: World::new(1, 0, 1),
-            told_events: 0,
+            events_written: 0,
             tokens: BTreeMap::new(),
         }
     }
 
     /// Runs one command, drains all messages, and appends the transcript to `out`.
-    fn act(&mut self, line: &str, out: &mut String) {
+    fn run_line(&mut self, line: &str, out: &mut String) {
         let mut words = line.split_whitespace();
         let Some(verb) = words.next() else { return };
         let words: Vec<&str> = words.collect();
@@ -46,7 +46,7 @@ impl Teller {
             "advance" => self.world.settle(words[0].parse().unwrap()),
             _ => self.world.drain(),
         }
-        self.tell(from, out);
+        self.write_transcript(from, out);
         if verb == "queue" {
             let waiters = self.world.controllers[0].ledger.waiters(&limit(words[0]));
             let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
@@ -72,7 +72,7 @@ impl Teller {
                     change(spec, verb, words[1])
                 });
             }
-            "release" => release_by_word(&mut self.world, words[0], &uid(words[1])),
+            "release" => operator_release(&mut self.world, words[0], &uid(words[1])),
             "report" => {
                 let units = words[1].parse().ok();
                 self.world.server.report(&limit(words[0]), units);
@@ -80,7 +80,7 @@ impl Teller {
             "set-aside" => self.world.server.set_aside(&limit(words[0]), true),
             "end-quarantine" => self.world.server.set_aside(&limit(words[0]), false),
             "pod" | "job" => self.pod(words, verb == "job"),
-            "pods-end" => self.world.server.end_left_pods(&uid(words[0])),
+            "pods-end" => self.world.server.terminate_orphaned_pods(&uid(words[0])),
             "claim" => self.claim(words),
             "renew" => self.world.server.renew_claim(&uid(words[0]), 1),
             "give-back" => self.world.server.release_claim(&uid(words[0])),
@@ -102,11 +102,11 @@ impl Teller {
                 panic!()
             };
             match key {
-                "lock" => also_asks(wants, lock(value), Amount::Exclusive),
-                "lock-shared" => also_asks(wants, lock(value), Amount::Shared),
+                "lock" => add_mention(wants, lock(value), Amount::Exclusive),
+                "lock-shared" => add_mention(wants, lock(value), Amount::Shared),
                 "rate" => {
                     let (name, slots) = value.split_once('*').unwrap_or((value, "1"));
-                    also_asks(wants, limit(name), Amount::Rate(slots.parse().unwrap()));
+                    add_mention(wants, limit(name), Amount::Rate(slots.parse().unwrap()));
                     Arc::make_mut(&mut view.text).rates = Some(value.into());
                 }
                 "priority" => view.priority = value.parse().unwrap(),
@@ -156,7 +156,7 @@ impl Teller {
                 view.progress.containers = Containers::SomeNotTerminated;
             }
             "end" => {
-                end(&mut self.world, &view.uid);
+                terminate(&mut self.world, &view.uid);
                 return;
             }
             "refuse" => {
@@ -260,8 +260,8 @@ fn uid(name: &str) -> Uid {
 }
 
 /// Runs a script and returns it with the actual transcript.
-fn play(script: &str) -> String {
-    let mut teller = Teller::new();
+fn run_script(script: &str) -> String {
+    let mut runner = ScenarioRunner::new();
     let mut out = String::new();
     let mut in_transcript = false;
     let mut block = String::new();
@@ -275,7 +275,7 @@ fn play(script: &str) -> String {
         } else {
             writeln!(out, "{line}").unwrap();
             if !line.starts_with('#') {
-                teller.act(line, &mut block);
+                runner.run_line(line, &mut block);
             }
         }
     }
@@ -286,7 +286,7 @@ fn play(script: &str) -> String {
 fn stories_produce_the_transcripts_that_they_contain() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenarios");
     let bless = std::env::var_os("SLUICE_BLESS").is_some();
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     let mut count = 0;
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
         .unwrap()
@@ -296,24 +296,24 @@ fn stories_produce_the_transcripts_that_they_contain() {
     for path in files {
         count += 1;
         let script = std::fs::read_to_string(&path).unwrap();
-        let played = play(&script);
+        let actual = run_script(&script);
         if bless {
-            std::fs::write(&path, &played).unwrap();
-        } else if played != script {
-            let first = played
+            std::fs::write(&path, &actual).unwrap();
+        } else if actual != script {
+            let first = actual
                 .lines()
                 .zip(script.lines())
                 .find(|(is, should)| is != should);
-            wrong.push(format!(
+            failures.push(format!(
                 "{}: first difference (actual, expected): {first:#?}",
                 path.display()
             ));
         }
     }
     assert!(
-        wrong.is_empty(),
+        failures.is_empty(),
         "transcripts differ; set SLUICE_BLESS=1 to regenerate them:\n{}",
-        wrong.join("\n")
+        failures.join("\n")
     );
     assert!(
         count >= 15,

@@ -11,7 +11,7 @@ use super::super::*;
 use super::dice::Dice;
 use super::random::family;
 use super::server::limit;
-use super::words::{ask, end, holders, is_gate_open, state, world, world_of};
+use super::words::{holders, is_gate_open, state, submit, terminate, world, world_of};
 use super::world::World;
 use super::{claim, limit_spec, lock, pod};
 
@@ -42,14 +42,14 @@ fn states(world: &World) -> Vec<State> {
 }
 
 /// Performs a random action in the namespace that owns the limits.
-fn owners_act(world: &mut World, dice: &mut Dice, number: usize) {
+fn owners_act(world: &mut World, rng: &mut Dice, number: usize) {
     let late = limit("late");
-    match dice.roll(10) {
+    match rng.roll(10) {
         0..=4 => {
             let wants = ["gpu=1", "gpu=2", "fam=1", "late=1", "gpu=1, late=1"];
-            let slots = wants[dice.roll(5) as usize];
+            let slots = wants[rng.roll(5) as usize];
             let mut view = pod(&format!("own{number}"), slots);
-            let worker = format!("w{}", 1 + dice.roll(2));
+            let worker = format!("w{}", 1 + rng.roll(2));
             view.labels = Arc::new([("worker".into(), worker.as_str().into())].into());
             view.arrival = world.server.clock;
             world.server.put_pod(view);
@@ -62,7 +62,7 @@ fn owners_act(world: &mut World, dice: &mut Dice, number: usize) {
             };
             let first = world.server.pods.values().find(runs);
             if let Some(uid) = first.map(|pod| pod.uid.clone()) {
-                end(world, &uid);
+                terminate(world, &uid);
             }
         }
         _ if world.server.limits.contains_key(&late) => {
@@ -75,11 +75,11 @@ fn owners_act(world: &mut World, dice: &mut Dice, number: usize) {
 }
 
 /// Performs a random action as an attacker who can create pods and claims in another namespace.
-fn stranger_acts(world: &mut World, dice: &mut Dice, number: usize) {
+fn attacker_acts(world: &mut World, rng: &mut Dice, number: usize) {
     let name = format!("evil{number}");
     let wants = ["gpu=1", "late=2", "fam=1", "fam:x1=1, fam:x2=1", "gpu=1000"];
-    let slots = wants[dice.roll(5) as usize];
-    let is_claim = dice.one_in(3);
+    let slots = wants[rng.roll(5) as usize];
+    let is_claim = rng.one_in(3);
     let mut view = if is_claim {
         claim(&name, slots)
     } else {
@@ -90,29 +90,29 @@ fn stranger_acts(world: &mut World, dice: &mut Dice, number: usize) {
     view.priority = 1_000;
     view.arrival = Micros(1);
     if let Ask::Wants(wants) = &mut view.ask {
-        wants.deny_missing = is_claim && dice.one_in(2);
+        wants.deny_missing = is_claim && rng.one_in(2);
     }
-    if !is_claim && dice.one_in(3) {
+    if !is_claim && rng.one_in(3) {
         // The pod bypassed our gate, possibly with a forged grant record.
         view.gates.ours = None;
         let lease = GrantedLease {
-            limit: limit(if dice.one_in(2) { "gpu" } else { "late" }),
+            limit: limit(if rng.one_in(2) { "gpu" } else { "late" }),
             limit_uid: "of-nothing".into(),
             amount: Amount::Slots(1_000),
             token: Token(1),
         };
-        view.granted = dice.one_in(2).then(|| Granted {
+        view.granted = rng.one_in(2).then(|| Granted {
             attempt: Attempt::Number(0),
             leases: [lease].into(),
         });
     }
     let uid = world.server.put_pod(view).uid;
-    if dice.one_in(2) {
+    if rng.one_in(2) {
         world.unpatchable.push(uid);
     }
 }
 
-fn history(seed: u64, with_strangers: bool) -> Vec<Vec<State>> {
+fn history(seed: u64, with_attackers: bool) -> Vec<Vec<State>> {
     let mut world = World::new(seed, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(2));
     let per_worker = LimitSpec {
@@ -124,11 +124,11 @@ fn history(seed: u64, with_strangers: bool) -> Vec<Vec<State>> {
         .server
         .create_limit(lock("deploy"), limit_spec(LOCK_UNITS));
     world.settle(1);
-    let (mut owners, mut strangers) = (Dice::new(seed), Dice::new(seed ^ 0xbad));
+    let (mut owners, mut attackers) = (Dice::new(seed), Dice::new(seed ^ 0xbad));
     let mut seen = Vec::new();
     for number in 0..STEPS {
-        if with_strangers {
-            stranger_acts(&mut world, &mut strangers, number);
+        if with_attackers {
+            attacker_acts(&mut world, &mut attackers, number);
         }
         owners_act(&mut world, &mut owners, number);
         world.settle(2);
@@ -162,24 +162,24 @@ fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
     };
     let mut world = world_of([("gpu", shared)]);
     let greedy: Vec<Uid> = (0..5)
-        .map(|number| ask(&mut world, "greedy", &format!("g{number}"), "gpu=1"))
+        .map(|number| submit(&mut world, "greedy", &format!("g{number}"), "gpu=1"))
         .collect();
     world.settle(3);
     let runs = |world: &World| greedy.iter().filter(|it| is_gate_open(world, it)).count();
     assert_eq!(runs(&world), 2);
     let full = RequestState::Waiting(Some(Cause::NamespaceFull(limit("gpu"))));
     assert_eq!(state(&world, &greedy[4]), Some(full));
-    ask(&mut world, "other", "lost", "nowhere=1");
+    submit(&mut world, "other", "lost", "nowhere=1");
     world.settle(1);
     let reasons = world.controllers[0].ledger.waiting_by_reason();
     assert_eq!(reasons, [("LimitNotFound", 1), ("NamespaceFull", 3)].into());
-    let other = ask(&mut world, "other", "o", "gpu=2");
+    let other = submit(&mut world, "other", "o", "gpu=2");
     world.settle(1);
     assert!(
         is_gate_open(&world, &other),
         "granted although it arrived last"
     );
-    end(&mut world, &greedy[0]);
+    terminate(&mut world, &greedy[0]);
     world.settle(2);
     assert_eq!(runs(&world), 3, "one has terminated, two are running");
 }
@@ -187,11 +187,11 @@ fn a_namespace_gets_its_share_of_a_limit_and_others_the_rest() {
 #[test]
 fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
     let mut world = world(&[("gpu", 4), ("never", 1)]);
-    ask(&mut world, "ns", "stays", "never=1");
+    submit(&mut world, "ns", "stays", "never=1");
     world.settle(1);
-    let both = ask(&mut world, "ns", "both", "gpu=4, never=1");
+    let both = submit(&mut world, "ns", "both", "gpu=4, never=1");
     world.settle(70);
-    let next = ask(&mut world, "ns", "next", "gpu=1");
+    let next = submit(&mut world, "ns", "next", "gpu=1");
     world.settle(2);
     assert!(!is_gate_open(&world, &next), "the slots are reserved");
     world.settle(RESERVE_IN_VAIN_MAX.0 / 1000);
@@ -202,9 +202,9 @@ fn slots_that_were_reserved_in_vain_are_free_for_others_after_a_while() {
 #[test]
 fn a_lease_that_was_edited_away_is_restored_before_anything_is_granted() {
     let mut world = world(&[("gpu", 1)]);
-    ask(&mut world, "ns", "runs", "gpu=1");
+    submit(&mut world, "ns", "runs", "gpu=1");
     world.settle(1);
-    let waits = ask(&mut world, "ns", "waits", "gpu=1");
+    let waits = submit(&mut world, "ns", "waits", "gpu=1");
     world.settle(1);
     let mut object = world.server.limits[&limit("gpu")].clone();
     let mut status = LimitState::clone(object.status.read().unwrap());
@@ -221,7 +221,7 @@ fn a_lease_that_was_edited_away_is_restored_before_anything_is_granted() {
 fn an_owner_who_begins_many_recounts_causes_few_writes_to_requests() {
     let mut world = world(&[("gpu", 0)]);
     for number in 0..400 {
-        ask(&mut world, "ns", &format!("p{number}"), "gpu=1");
+        submit(&mut world, "ns", &format!("p{number}"), "gpu=1");
     }
     world.settle(1);
     let raised = |world: &World| -> u64 {
@@ -239,6 +239,6 @@ fn an_owner_who_begins_many_recounts_causes_few_writes_to_requests() {
         world.settle(1);
     }
     let writes = raised(&world) - before;
-    let most = 2 * ROUNDS * RAISES_PER_SECOND + 400;
-    assert!((1..=most).contains(&writes), "{writes} of {most}");
+    let max = 2 * ROUNDS * RAISES_PER_SECOND + 400;
+    assert!((1..=max).contains(&writes), "{writes} of {max}");
 }

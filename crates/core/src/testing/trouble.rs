@@ -6,7 +6,8 @@ use super::super::bounds::{CLOCK_SETTLES_AFTER, LEASES_MAX, RECOUNT_RAISES_IN_FL
 use super::super::*;
 use super::server::limit;
 use super::words::{
-    ask, create, edit, end, has_ended, is_gate_open, release_by_word, state, status, world,
+    create, edit, has_terminated, is_gate_open, operator_release, state, status, submit, terminate,
+    world,
 };
 use super::world::World;
 use super::{limit_spec, pod};
@@ -55,10 +56,10 @@ fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
 fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
     let mut world = World::new(1, 0, 1);
     let stuck: Vec<Uid> = (0..3 * RECOUNT_RAISES_IN_FLIGHT)
-        .map(|number| ask(&mut world, "ns", &format!("stuck{number}"), "gpu=1"))
+        .map(|number| submit(&mut world, "ns", &format!("stuck{number}"), "gpu=1"))
         .collect();
     world.unpatchable.clone_from(&stuck);
-    let other = ask(&mut world, "ns", "other", "gpu=1");
+    let other = submit(&mut world, "ns", "other", "gpu=1");
     world.settle(1);
     world.server.create_limit(limit("gpu"), limit_spec(1));
     world.settle(3);
@@ -69,7 +70,7 @@ fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
     assert_eq!(state(&world, &stuck[0]), Some(RequestState::Aborting));
     // The stuck pods proceed as soon as they can be patched.
     world.unpatchable.clear();
-    end(&mut world, &other);
+    terminate(&mut world, &other);
     world.settle(60);
     assert_eq!(
         stuck.iter().filter(|it| is_gate_open(&world, it)).count(),
@@ -81,13 +82,13 @@ fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
 #[test]
 fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
     let mut world = world(&[("gpu", 1)]);
-    let stuck = ask(&mut world, "ns", "stuck", "gpu=1");
+    let stuck = submit(&mut world, "ns", "stuck", "gpu=1");
     world.unpatchable.push(stuck.clone());
     world.settle(80);
-    let next = ask(&mut world, "ns", "next", "gpu=1");
+    let next = submit(&mut world, "ns", "next", "gpu=1");
     world.settle(5);
     assert!(!is_gate_open(&world, &next));
-    release_by_word(&mut world, "gpu", &stuck);
+    operator_release(&mut world, "gpu", &stuck);
     world.settle(35);
     assert!(is_gate_open(&world, &next));
 }
@@ -96,7 +97,7 @@ fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
 fn a_limit_that_is_edited_every_two_seconds_grants() {
     let mut world = World::new(1, 0, 1);
     let pods: Vec<Uid> = (0..100)
-        .map(|number| ask(&mut world, "ns", &format!("p{number}"), "gpu=1"))
+        .map(|number| submit(&mut world, "ns", &format!("p{number}"), "gpu=1"))
         .collect();
     world.settle(1);
     world.server.create_limit(limit("gpu"), limit_spec(50));
@@ -111,7 +112,7 @@ fn a_limit_that_is_edited_every_two_seconds_grants() {
     assert!(pods.iter().any(|uid| is_gate_open(&world, uid)));
 }
 
-fn patient_pod(world: &mut World, name: &str, timeout: Span) -> Uid {
+fn pod_with_timeout(world: &mut World, name: &str, timeout: Span) -> Uid {
     let mut view = pod(name, "gpu=1");
     // Timestamps have a resolution of one second.
     view.arrival = Micros(world.server.clock.0 / 1_000_000 * 1_000_000);
@@ -126,35 +127,35 @@ fn patient_pod(world: &mut World, name: &str, timeout: Span) -> Uid {
 fn a_pod_gives_up_after_its_time_and_never_before() {
     let mut world = world(&[("gpu", 0)]);
     world.advance(900);
-    let uid = patient_pod(&mut world, "a", Span::seconds(1));
+    let uid = pod_with_timeout(&mut world, "a", Span::seconds(1));
     world.drain();
     world.advance(950);
     world.drain();
-    assert!(!has_ended(&world, &uid));
+    assert!(!has_terminated(&world, &uid));
     world.settle(1);
-    assert!(has_ended(&world, &uid));
+    assert!(has_terminated(&world, &uid));
 }
 
 #[test]
 fn a_clock_that_steps_ahead_fails_no_pod() {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(0));
-    let before = patient_pod(&mut world, "before", Span::seconds(3_600));
+    let before = pod_with_timeout(&mut world, "before", Span::seconds(3_600));
     world.settle(1);
     world.server.clock.0 += 2 * HOUR;
     world.settle(60);
-    assert!(!has_ended(&world, &before));
+    assert!(!has_terminated(&world, &before));
     // The server's clock is correct when it timestamps this pod.
     world.server.clock.0 -= 2 * HOUR;
-    let during = patient_pod(&mut world, "during", Span::seconds(3_600));
+    let during = pod_with_timeout(&mut world, "during", Span::seconds(3_600));
     world.server.clock.0 += 2 * HOUR;
     world.settle(60);
-    assert!(!has_ended(&world, &during));
+    assert!(!has_terminated(&world, &during));
     world.server.clock.0 -= 2 * HOUR;
     world.settle(3_500);
-    let after = patient_pod(&mut world, "after", Span::seconds(3_600));
+    let after = pod_with_timeout(&mut world, "after", Span::seconds(3_600));
     world.settle(200);
-    let failed = [&before, &during, &after].map(|uid| has_ended(&world, uid));
+    let failed = [&before, &during, &after].map(|uid| has_terminated(&world, uid));
     assert_eq!(failed, [true, true, false]);
 }
 
@@ -162,33 +163,38 @@ fn a_clock_that_steps_ahead_fails_no_pod() {
 fn a_controller_that_starts_counts_what_a_pod_has_waited_before() {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("gpu"), limit_spec(0));
-    let uid = patient_pod(&mut world, "a", Span::seconds(600));
+    let uid = pod_with_timeout(&mut world, "a", Span::seconds(600));
     world.settle(590);
     world.crash(0);
     world.settle(9);
-    assert!(!has_ended(&world, &uid));
+    assert!(!has_terminated(&world, &uid));
     world.settle(CLOCK_SETTLES_AFTER.0 / 1000);
-    assert!(has_ended(&world, &uid));
+    assert!(has_terminated(&world, &uid));
 }
 
 #[test]
 fn a_request_keeps_its_place_while_a_limit_has_all_holders_it_can_list() {
     let mut world = world(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
     let big: Vec<Uid> = (0..LEASES_MAX)
-        .map(|number| ask(&mut world, "ns", &format!("big{number}"), "big=1"))
+        .map(|number| submit(&mut world, "ns", &format!("big{number}"), "big=1"))
         .collect();
     world.settle(4);
-    let mut running = vec![ask(&mut world, "ns", "small-first", "small=1")];
+    let mut running = vec![submit(&mut world, "ns", "small-first", "small=1")];
     world.settle(1);
-    let both = ask(&mut world, "ns", "both", "big=1, small=4");
+    let both = submit(&mut world, "ns", "both", "big=1, small=4");
     // Both limits have steady turnover: each terminated holder is replaced by a new request.
     for (round, holder) in big.iter().take(90).enumerate() {
-        end(&mut world, holder);
-        ask(&mut world, "ns", &format!("more{round}"), "big=1");
-        running.push(ask(&mut world, "ns", &format!("small{round}"), "small=1"));
+        terminate(&mut world, holder);
+        submit(&mut world, "ns", &format!("more{round}"), "big=1");
+        running.push(submit(
+            &mut world,
+            "ns",
+            &format!("small{round}"),
+            "small=1",
+        ));
         let runs = running.iter().position(|uid| is_gate_open(&world, uid));
-        if let Some(place) = runs {
-            end(&mut world, &running.remove(place));
+        if let Some(index) = runs {
+            terminate(&mut world, &running.remove(index));
         }
         world.settle(1);
     }

@@ -40,16 +40,16 @@ fn a_pod_that_ended_without_proof_counts_in_a_limit_that_was_created_again() {
 #[test]
 fn slots_kept_for_a_pod_that_may_run_are_free_when_its_gate_is_back() {
     let mut world = world(&[("gpu", 1)]);
-    let mut runs = pod("a", "gpu=1");
-    runs.gates.ours = None;
-    let a = world.server.put_pod(runs).uid;
-    let is_doubtful = |world: &World| {
+    let mut running = pod("a", "gpu=1");
+    running.gates.ours = None;
+    let a = world.server.put_pod(running).uid;
+    let is_unconfirmed = |world: &World| {
         let limits = &world.controllers[0].ledger.context.limits;
         limits
             .get(&limit("gpu"))
-            .is_some_and(|it| it.is_doubtful(&a))
+            .is_some_and(|it| it.is_unconfirmed(&a))
     };
-    while !is_doubtful(&world) {
+    while !is_unconfirmed(&world) {
         assert!(
             world.step(),
             "slots are reserved until the pod has been read"

@@ -38,14 +38,14 @@ pub(crate) fn create(world: &mut World, mut view: RequestView) -> Uid {
 }
 
 /// Creates a pod in `namespace` that requests slots of limits in `ns`.
-pub(super) fn ask(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+pub(super) fn submit(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
     let mut view = pod(name, slots);
     view.namespace = namespace.into();
     create(world, view)
 }
 
 /// Terminates a pod as its kubelet would, or releases a claim as its holder would.
-pub(super) fn end(world: &mut World, uid: &Uid) {
+pub(super) fn terminate(world: &mut World, uid: &Uid) {
     let mut view = world.server.pods[uid].clone();
     match &view.claim {
         Some(claim) if claim.release => {}
@@ -77,7 +77,7 @@ pub(super) fn edited(view: RequestView, slots: &str) -> RequestView {
 }
 
 /// Adds a limit or lock to a request.
-pub(super) fn also_asks(wants: &mut Wants, limit: LimitKey, amount: Amount) {
+pub(super) fn add_mention(wants: &mut ParsedRequest, limit: LimitKey, amount: Amount) {
     let more = Mention { limit, amount };
     wants.mentions = wants.mentions.iter().cloned().chain([more]).collect();
 }
@@ -88,7 +88,7 @@ pub(super) fn edit(world: &mut World, name: &str, edit: impl FnOnce(&mut LimitSp
 }
 
 /// Releases a holder of a limit, as an operator would.
-pub(super) fn release_by_word(world: &mut World, name: &str, uid: &Uid) {
+pub(super) fn operator_release(world: &mut World, name: &str, uid: &Uid) {
     world.server.touch_limit(&limit(name), [uid.clone()]);
 }
 
@@ -96,7 +96,7 @@ pub(super) fn is_gate_open(world: &World, uid: &Uid) -> bool {
     world.server.pods[uid].is_gate_open()
 }
 
-pub(super) fn has_ended(world: &World, uid: &Uid) -> bool {
+pub(super) fn has_terminated(world: &World, uid: &Uid) -> bool {
     world.server.pods[uid].progress.phase == PodPhase::Terminal
 }
 

@@ -8,17 +8,19 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::super::*;
-use super::answers::{answered, is_write, overloaded, refused, unanswered};
+use super::answers::{
+    is_write, lost_response, overloaded_response, rejected_response, response_with,
+};
 use super::dice::Dice;
 use super::options;
 use super::rules::Rules;
 use super::server::Server;
-use super::wrong::{Wrong, impatient};
+use super::wrong::{SeededBug, shorten_lease};
 
 /// The initial server time.
-const BEGIN: Micros = Micros(1_000_000_000_000);
+const START_TIME: Micros = Micros(1_000_000_000_000);
 /// The maximum number of messages delivered without time advancing. More indicates a livelock.
-const STEPS_AT_ONCE_MAX: u64 = 20_000;
+const DRAIN_STEPS_MAX: u64 = 20_000;
 /// With up to this many requests, the ledger is audited after every message. With twice as many, it
 /// is audited after every second message, and so on.
 const REQUESTS_AUDITED: usize = 50;
@@ -27,7 +29,7 @@ const REQUESTS_AUDITED: usize = 50;
 pub(crate) struct Controller {
     pub(crate) ledger: Ledger,
     /// The number of log entries that its watches have delivered.
-    shown: usize,
+    watch_position: usize,
     /// Effects that have not reached the server yet.
     outbox: VecDeque<Effect>,
     /// Responses that have not reached the controller yet.
@@ -44,11 +46,11 @@ pub(crate) struct World {
     pub(crate) server: Server,
     pub(crate) controllers: Vec<Controller>,
     pub(crate) tick: u64,
-    pub(crate) dice: Dice,
+    pub(crate) rng: Dice,
     seed: u64,
     /// One in this many messages is hit by a fault. 0 disables faults.
     pub(crate) faults: u64,
-    pub(crate) told: Vec<String>,
+    pub(crate) events: Vec<String>,
     /// The number of times controllers have listed all requests.
     pub(crate) lists: u64,
     /// Whether to apply the next write but lose its response.
@@ -60,28 +62,33 @@ pub(crate) struct World {
     /// Pods that no account has permission to patch.
     pub(crate) unpatchable: Vec<Uid>,
     /// The seeded bug, if any.
-    pub(crate) wrong: Option<Wrong>,
+    pub(crate) bug: Option<SeededBug>,
     /// Holders whose leases make the server reject a status, by a rule unknown to the controllers.
-    pub(crate) unwelcome: Vec<Uid>,
+    pub(crate) rejected_holders: Vec<Uid>,
     starts: u64,
 }
 
 impl World {
     pub(crate) fn new(seed: u64, faults: u64, controllers: usize) -> Self {
-        Self::with(None, seed, faults, controllers)
+        Self::with_bug(None, seed, faults, controllers)
     }
 
     /// Creates a world with an optional seeded bug.
-    pub(crate) fn with(wrong: Option<Wrong>, seed: u64, faults: u64, controllers: usize) -> Self {
+    pub(crate) fn with_bug(
+        bug: Option<SeededBug>,
+        seed: u64,
+        faults: u64,
+        controllers: usize,
+    ) -> Self {
         let mut world = Self {
-            wrong,
+            bug,
             server: Server {
-                clock: BEGIN,
+                clock: START_TIME,
                 rules: Rules::All,
                 ..Server::default()
             },
             tick: 1,
-            dice: Dice::new(seed),
+            rng: Dice::new(seed),
             seed,
             faults,
             ..Self::default()
@@ -94,18 +101,22 @@ impl World {
     }
 
     fn now(&self) -> Now {
-        let stands = self.wrong == Some(Wrong::ClockStands);
+        let is_frozen = self.bug == Some(SeededBug::ClockFrozen);
         Now {
             tick: Tick(self.tick),
-            server: if stands { BEGIN } else { self.server.clock },
+            server: if is_frozen {
+                START_TIME
+            } else {
+                self.server.clock
+            },
         }
     }
 
     /// Starts a controller, which lists all objects and becomes the leader.
     pub(crate) fn start(&mut self) -> Controller {
         self.starts += 1;
-        let id = match self.wrong {
-            Some(Wrong::IdsRepeat) => "p".to_owned(),
+        let id = match self.bug {
+            Some(SeededBug::IdsRepeat) => "p".to_owned(),
             _ => format!("p{}", self.starts),
         };
         let mut ledger = Ledger::new(options(&id));
@@ -114,10 +125,10 @@ impl World {
         // Every controller acts as the leader, so that they compete.
         let epoch = ledger.epoch_needed();
         ledger.handle(now, Command::Lead { epoch });
-        let shown = self.server.log.len();
+        let watch_position = self.server.log.len();
         let mut controller = Controller {
             ledger,
-            shown,
+            watch_position,
             outbox: VecDeque::new(),
             inbox: VecDeque::new(),
             late: Vec::new(),
@@ -130,7 +141,7 @@ impl World {
     /// Resumes a suspended controller, which relists all objects and misses the changes in between.
     pub(crate) fn wake(&mut self, mut controller: Controller) {
         self.list(&mut controller.ledger);
-        controller.shown = self.server.log.len();
+        controller.watch_position = self.server.log.len();
         self.controllers.push(controller);
     }
 
@@ -183,14 +194,14 @@ impl World {
 
     /// Delivers one randomly chosen message. Returns `false` if there was none.
     pub(crate) fn step(&mut self) -> bool {
-        let index = self.dice.roll(self.controllers.len() as u64) as usize;
+        let index = self.rng.roll(self.controllers.len() as u64) as usize;
         for offset in 0..self.controllers.len() {
             let index = (index + offset) % self.controllers.len();
-            let first = self.dice.roll(3);
+            let first = self.rng.roll(3);
             for kind in 0..3 {
                 let moved = match (first + kind) % 3 {
-                    0 => self.show(index),
-                    1 => self.deliver(index),
+                    0 => self.deliver_watch_event(index),
+                    1 => self.deliver_request(index),
                     _ => self.deliver_response(index),
                 };
                 if moved {
@@ -202,16 +213,16 @@ impl World {
     }
 
     /// Delivers the next watch event to a controller.
-    fn show(&mut self, index: usize) -> bool {
+    fn deliver_watch_event(&mut self, index: usize) -> bool {
         let now = self.now();
         let controller = &mut self.controllers[index];
-        let Some(entry) = self.server.log.get(controller.shown) else {
+        let Some(entry) = self.server.log.get(controller.watch_position) else {
             return false;
         };
-        controller.shown += 1;
+        controller.watch_position += 1;
         if let Some(mut command) = entry.change.news() {
-            if self.wrong == Some(Wrong::SilenceFrees) {
-                command = impatient(command);
+            if self.bug == Some(SeededBug::SilenceFrees) {
+                command = shorten_lease(command);
             }
             controller.ledger.handle(now, command);
             collect(controller, self.seed, &self.server);
@@ -220,10 +231,10 @@ impl World {
     }
 
     /// Delivers a controller's next request to the server, possibly injecting a fault.
-    fn deliver(&mut self, index: usize) -> bool {
+    fn deliver_request(&mut self, index: usize) -> bool {
         let late = self.controllers[index].late.len() as u64;
-        if late > 0 && (self.controllers[index].outbox.is_empty() || self.dice.one_in(4)) {
-            let at = self.dice.roll(late) as usize;
+        if late > 0 && (self.controllers[index].outbox.is_empty() || self.rng.one_in(4)) {
+            let at = self.rng.roll(late) as usize;
             let effect = self.controllers[index].late.swap_remove(at);
             self.apply(&effect);
             return true;
@@ -235,13 +246,13 @@ impl World {
         let at = if self.faults == 0 {
             0
         } else {
-            self.dice.roll(waiting.min(4)) as usize
+            self.rng.roll(waiting.min(4)) as usize
         };
         let Some(effect) = self.controllers[index].outbox.remove(at) else {
             return false;
         };
-        let fault = if self.faults > 0 && self.dice.one_in(self.faults) {
-            self.dice.roll(5)
+        let fault = if self.faults > 0 && self.rng.one_in(self.faults) {
+            self.rng.roll(5)
         } else {
             9
         };
@@ -249,24 +260,24 @@ impl World {
             _ if self.lose_next && is_write(&effect) => {
                 self.lose_next = false;
                 self.apply(&effect);
-                unanswered(&effect)
+                lost_response(&effect)
             }
             _ if self.deny_next && matches!(effect, Effect::Patch(_)) => {
                 self.deny_next = false;
-                refused(&effect)
+                rejected_response(&effect)
             }
-            0 => unanswered(&effect),
+            0 => lost_response(&effect),
             1 => {
                 self.apply(&effect);
-                unanswered(&effect)
+                lost_response(&effect)
             }
             2 if is_write(&effect) => {
-                let response = unanswered(&effect);
+                let response = lost_response(&effect);
                 self.controllers[index].late.push(effect);
                 response
             }
-            3 if is_write(&effect) => refused(&effect),
-            4 if is_write(&effect) => overloaded(&effect),
+            3 if is_write(&effect) => rejected_response(&effect),
+            4 if is_write(&effect) => overloaded_response(&effect),
             _ => self.apply(&effect),
         };
         self.controllers[index].inbox.extend(response);
@@ -290,25 +301,25 @@ impl World {
         match effect {
             Effect::WriteStatus(write) => {
                 let mut entries = write.status.entries();
-                if entries.any(|lease| self.unwelcome.contains(&lease.uid)) {
+                if entries.any(|lease| self.rejected_holders.contains(&lease.uid)) {
                     let rule = WriteOutcome::Invalid("a rule of this cluster".to_owned());
-                    return answered(effect, rule, PatchOutcome::Unknown);
+                    return response_with(effect, rule, PatchOutcome::Unknown);
                 }
             }
             Effect::Patch(patch) => {
                 let is_denied = self.denied.contains(&patch.kind());
                 if is_denied || self.unpatchable.contains(&patch.uid) {
-                    return refused(effect);
+                    return rejected_response(effect);
                 }
             }
-            Effect::ReadJobPods { job, .. } if self.wrong == Some(Wrong::PodsLeftUnseen) => {
+            Effect::ReadJobPods { job, .. } if self.bug == Some(SeededBug::OrphanedPodsIgnored) => {
                 return Some(Command::JobPodsRead {
                     job: job.clone(),
                     running: Some(false),
                 });
             }
             Effect::ListRequests { .. } => self.lists += 1,
-            Effect::Event(event) => self.told.push(format!("{} {}", event.reason, event.note)),
+            Effect::Event(event) => self.events.push(format!("{} {}", event.reason, event.note)),
             _ => {}
         }
         self.server.answer(effect)
@@ -325,14 +336,14 @@ impl World {
 
     /// Delivers messages until none remain. Panics on a livelock.
     pub(crate) fn drain(&mut self) {
-        for _ in 0..STEPS_AT_ONCE_MAX {
+        for _ in 0..DRAIN_STEPS_MAX {
             if !self.step() {
                 return;
             }
         }
         panic!(
             "livelock: messages keep being sent:\n{}",
-            self.server.story(12)
+            self.server.format_log(12)
         );
     }
 }
@@ -360,6 +371,6 @@ fn collect(controller: &mut Controller, seed: u64, server: &Server) {
     assert!(
         findings.is_empty(),
         "seed {seed}: {findings:?}\n{}",
-        server.story(40)
+        server.format_log(40)
     );
 }

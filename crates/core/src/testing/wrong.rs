@@ -6,39 +6,39 @@
 use super::super::*;
 
 /// How long a controller with [`SeededBug::SilenceFrees`] waits for a client with pooled slots.
-const PATIENCE: Span = Span::seconds(5);
+const SILENCE_TIMEOUT: Span = Span::seconds(5);
 
 /// A bug injected into a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Wrong {
+pub(crate) enum SeededBug {
     /// Controllers assume that the pods of a deleted Job have terminated.
-    PodsLeftUnseen,
+    OrphanedPodsIgnored,
     /// Controllers free a client's pooled slots after a short time without renewals.
     SilenceFrees,
     /// All controllers share one id, so their batch ids can collide.
     IdsRepeat,
     /// The server's clock, from which the tokens of a new limit start, is frozen.
-    ClockStands,
+    ClockFrozen,
 }
 
-impl Wrong {
+impl SeededBug {
     /// All bugs except the first, each with a substring of the expected violation.
     pub(super) const OTHERS: [(Self, &str); 3] = [
         (Self::SilenceFrees, "after its last renewal"),
         (Self::IdsRepeat, "without a new batch"),
-        (Self::ClockStands, "was issued before"),
+        (Self::ClockFrozen, "was issued before"),
     ];
 }
 
 /// Shortens the lease of a reusable claim, as a controller with [`SeededBug::SilenceFrees`] would
 /// read it.
-pub(super) fn impatient(mut command: Command) -> Command {
+pub(super) fn shorten_lease(mut command: Command) -> Command {
     if let Command::RequestSeen(view) = &mut command
         && let Some(claim) = &mut view.claim
         && claim.reuse.is_some()
         && let Some(terms) = &mut claim.terms
     {
-        terms.lease = PATIENCE;
+        terms.lease = SILENCE_TIMEOUT;
     }
     command
 }

@@ -7,7 +7,7 @@ use sluice_core::{
 use sluice_judge::{Kind, ObjectRef, objects};
 
 /// Returns the checker's reference to a limit or lock.
-pub(crate) fn place(key: &LimitKey) -> ObjectRef {
+pub(crate) fn object_ref(key: &LimitKey) -> ObjectRef {
     let kind = match key.kind {
         LimitKind::Limit => Kind::Limit,
         LimitKind::Lock => Kind::Lock,
@@ -21,7 +21,7 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
     let family = spec.and_then(|it| it.family.as_ref());
     let slots = spec.map_or(0, |it| number(it.capacity));
     objects::Limit {
-        kind: place(&object.key).kind,
+        kind: object_ref(&object.key).kind,
         uid: object.uid.to_string(),
         slots: if object.key.kind == LimitKind::Limit {
             slots

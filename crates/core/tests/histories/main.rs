@@ -11,16 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use sluice_core::testing::random;
 use sluice_core::testing::server::{Change, Entry};
 use sluice_core::{GrantedLease, Uid};
-use sluice_judge::{Assumptions, Judge, Scope, Write};
+use sluice_judge::{Assumptions, HistoryChecker, Scope, Write};
 
 /// Returns a checker for the log of an in-memory server, which reports the first violation.
-fn judge() -> random::Judge {
-    let mut judge = Judge::new(&Scope::Everything, Assumptions::none().exact_times());
+fn checker() -> random::Judge {
+    let mut checker = HistoryChecker::new(&Scope::Everything, Assumptions::none().exact_times());
     let mut revision = 0;
     // The holders that each limit counts, and deleted Jobs whose pods may still be running.
     let (mut counted, mut jobs) = (BTreeMap::new(), BTreeSet::new());
     Box::new(move |entry: &Entry| {
-        let (place, write) = match &entry.change {
+        let (object_ref, write) = match &entry.change {
             Change::Limit { key, now, .. } => {
                 let status = now.as_ref().and_then(|it| it.status.read());
                 let entries = status.into_iter().flat_map(|it| it.entries());
@@ -31,10 +31,10 @@ fn judge() -> random::Judge {
                     // next limit with this name may miss them.
                     before
                         .intersection(&jobs)
-                        .for_each(|it| judge.excuse(it.as_str()));
+                        .for_each(|it| checker.excuse(it.as_str()));
                 }
                 let limit = now.as_ref().map(limits::limit);
-                (limits::place(key), Write::Limit(limit))
+                (limits::object_ref(key), Write::Limit(limit))
             }
             Change::Pod { now, before } => {
                 let Some(view) = now.as_ref().or(before.as_ref()) else {
@@ -42,7 +42,7 @@ fn judge() -> random::Judge {
                 };
                 if before.as_ref().is_some_and(|it| it.managed) && !view.managed {
                     // A recount may miss a pod without our label.
-                    judge.excuse(view.uid.as_str());
+                    checker.excuse(view.uid.as_str());
                 }
                 // The pods of a deleted Job may still be running. To the checker, a Job exists as
                 // long as its pods do.
@@ -55,28 +55,28 @@ fn judge() -> random::Judge {
                     };
                     let mut leases = view.granted.iter().flat_map(|it| it.leases.iter());
                     if leases.any(misses) {
-                        judge.excuse(view.uid.as_str());
+                        checker.excuse(view.uid.as_str());
                     }
                 }
-                let is_there = now.is_some() || leaves_pods;
-                (requests::place(view), requests::write(view, is_there))
+                let exists = now.is_some() || leaves_pods;
+                (requests::object_ref(view), requests::write(view, exists))
             }
-            Change::PodsLeftEnded(job) => (requests::place(job), requests::write(job, false)),
+            Change::PodsLeftEnded(job) => (requests::object_ref(job), requests::write(job, false)),
         };
         revision += 1;
         let at_ms = limits::number(entry.at.0 / 1_000);
-        let found = judge.write(revision, place, write, at_ms);
+        let found = checker.write(revision, object_ref, write, at_ms);
         found.first().map_or(Ok(()), |it| Err(it.to_string()))
     })
 }
 
 #[test]
 fn the_judge_finds_slots_freed_while_pods_of_a_deleted_job_run() {
-    let found = random::pods_left_unseen_are_found(judge);
+    let found = random::pods_left_unseen_are_found(checker);
     assert!(found.contains("went while it lives"), "{found}");
 }
 
 #[test]
 fn random_histories_break_no_invariant_and_heal() {
-    random::random_histories_break_no_invariant_and_heal(judge);
+    random::random_histories_break_no_invariant_and_heal(checker);
 }

@@ -9,7 +9,7 @@ use sluice_judge::{Kind, ObjectRef, Write, objects};
 use crate::limits::{self, amount, attempt, number};
 
 /// Returns the checker's reference to a pod or claim.
-pub(crate) fn place(view: &RequestView) -> ObjectRef {
+pub(crate) fn object_ref(view: &RequestView) -> ObjectRef {
     let kind = match view.kind() {
         HolderKind::Pod => Kind::Pod,
         HolderKind::Claim => Kind::Claim,
@@ -19,10 +19,10 @@ pub(crate) fn place(view: &RequestView) -> ObjectRef {
 }
 
 /// Converts a version of a pod or claim, or its deletion if `exists` is false.
-pub(crate) fn write(view: &RequestView, is_there: bool) -> Write {
+pub(crate) fn write(view: &RequestView, exists: bool) -> Write {
     match &view.claim {
-        Some(it) => Write::Claim(is_there.then(|| claim(view, it))),
-        None => Write::Pod(is_there.then(|| pod(view))),
+        Some(it) => Write::Claim(exists.then(|| claim(view, it))),
+        None => Write::Pod(exists.then(|| pod(view))),
     }
 }
 
@@ -32,8 +32,8 @@ pub(crate) fn is_started_job(view: &RequestView) -> bool {
 }
 
 fn pod(view: &RequestView) -> objects::Pod {
-    let ended = view.progress.phase == PodPhase::Terminal;
-    let is_over = matches!(
+    let is_terminal = view.progress.phase == PodPhase::Terminal;
+    let is_stopped = matches!(
         view.progress.containers,
         Containers::AllTerminated | Containers::Refused
     );
@@ -57,8 +57,8 @@ fn pod(view: &RequestView) -> objects::Pod {
         other_gates: view.gates.others,
         deleting: view.deleting,
         node: node.or_else(|| is_started_job(view).then(|| "any".to_owned())),
-        phase: if ended { "Failed" } else { "Running" }.to_owned(),
-        stopped: is_over && !view.progress.by_pod_gc,
+        phase: if is_terminal { "Failed" } else { "Running" }.to_owned(),
+        stopped: is_stopped && !view.progress.by_pod_gc,
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),
     }
@@ -101,12 +101,12 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
 fn mentions(view: &RequestView, for_rate: bool) -> Result<Vec<objects::Mention>, String> {
     let wants = match &view.ask {
         Ask::Wants(wants) => wants,
-        Ask::Bad(why) => return Err(why.to_string()),
+        Ask::Bad(message) => return Err(message.to_string()),
     };
     let mentions = wants.mentions.iter();
     let mentions = mentions.filter(|it| matches!(it.amount, Amount::Rate(_)) == for_rate);
     Ok(mentions
-        .map(|it| (limits::place(&it.limit), amount(it.amount)))
+        .map(|it| (limits::object_ref(&it.limit), amount(it.amount)))
         .collect())
 }
 
@@ -116,7 +116,7 @@ fn ignores_missing(view: &RequestView) -> bool {
 
 fn record(granted: &Granted) -> objects::Record {
     let lease = |lease: &GrantedLease| objects::RecordedLease {
-        limit: limits::place(&lease.limit),
+        limit: limits::object_ref(&lease.limit),
         limit_uid: lease.limit_uid.to_string(),
         amount: amount(lease.amount),
         token: number(lease.token.0),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Answer, State};
+use super::{Explanation, State};
 use crate::cli::look::health::Severity;
-use crate::cli::look::request::RequestRead;
+use crate::cli::look::request::RequestInfo;
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::unhealthy::{self, Unhealthy};
 use crate::cli::look::{Server, limits, rows};
@@ -13,7 +13,7 @@ use crate::ledger::{LimitKey, LimitObject, Micros, Reason, Uid};
 /// Describes the holders that may be blocking a waiting request, as a suffix for its message.
 pub(in crate::cli) async fn blocking(
     server: &Server,
-    request: &RequestRead,
+    request: &RequestInfo,
     snapshot: &Snapshot,
 ) -> Option<String> {
     let uid = &request.view.uid;
@@ -33,9 +33,9 @@ pub(in crate::cli) async fn blocking(
 /// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
 /// proof, because the pod that represents the workload may be a healthy one.
 pub(in crate::cli) async fn add_to_holder(
-    answer: &mut Answer,
+    explanation: &mut Explanation,
     server: &Server,
-    pod: &RequestRead,
+    pod: &RequestInfo,
     snapshot: &Snapshot,
     is_workload: bool,
 ) {
@@ -47,15 +47,15 @@ pub(in crate::cli) async fn add_to_holder(
     let only = (!is_workload).then_some(uid);
     let mut found = inspect(server, &existing(snapshot, &keys), only).await;
     let is_own = |it: &Unhealthy| it.lease.uid == *uid;
-    found.retain(|it| it.needs_proof || is_own(it) && answer.state == State::Held);
+    found.retain(|it| it.needs_proof || is_own(it) && explanation.state == State::Held);
     let is_unconfirmed = |it: &Unhealthy| it.problem.severity == Severity::Unconfirmed;
     if found
         .iter()
         .any(|it| is_own(it) && it.needs_proof && is_unconfirmed(it))
     {
-        answer.reason = Reason::AwaitingProof.as_str().into();
+        explanation.reason = Reason::AwaitingProof.as_str().into();
     }
-    answer.message.push_str(&suffix(&found));
+    explanation.message.push_str(&suffix(&found));
 }
 
 /// Describes the leases of a pod that no longer exists, as a suffix for the error. Empty if there are none.

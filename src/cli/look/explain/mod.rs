@@ -9,17 +9,17 @@ use std::borrow::Cow;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::request::{self, RequestRead};
+use super::request::{self, RequestInfo};
 use super::snapshot::Snapshot;
 use super::{remedy, rows, words};
 use crate::cli::table::Tone;
 use crate::ledger::{Amount, Ask, LimitKey, LimitKind, Micros, Reason, RequestPhase};
-use verdict::{entries, judge};
+use verdict::{classify, entries};
 
 /// The state of a pod, claim or Job, and the reason for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Answer {
+pub(in crate::cli) struct Explanation {
     /// `Pod`, `SlotClaim` or `Job`.
     pub(in crate::cli) kind: &'static str,
     /// Namespace of the object.
@@ -49,12 +49,12 @@ pub(in crate::cli) struct Answer {
     /// Priority. Higher values are granted first.
     priority: i32,
     /// Limits and locks that the object requests or holds.
-    pub(in crate::cli) limits: Vec<Share>,
+    pub(in crate::cli) limits: Vec<LimitDetail>,
     /// Warnings, such as data that could not be read.
     pub(in crate::cli) notes: Vec<String>,
 }
 
-impl Answer {
+impl Explanation {
     /// Returns the `reason` field as an enum. Reasons that only an explanation can have, such as
     /// `NotManaged`, are [`Reason::Unknown`].
     pub(in crate::cli) fn reason(&self) -> Reason {
@@ -90,7 +90,7 @@ impl From<RequestPhase> for State {
 /// The request's use of one limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cli) struct Share {
+pub(in crate::cli) struct LimitDetail {
     /// `limit` or `lock`.
     pub(in crate::cli) kind: &'static str,
     /// Namespace of the limit or lock.
@@ -127,10 +127,10 @@ pub(in crate::cli) struct Share {
 }
 
 /// Builds the explanation for a pod, claim or Job.
-pub(in crate::cli) fn answer(pod: &RequestRead, snapshot: &Snapshot) -> Answer {
-    let (state, reason, message) = judge(pod, snapshot);
+pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
+    let (state, reason, message) = classify(pod, snapshot);
     let view = &pod.view;
-    Answer {
+    Explanation {
         kind: request::kind(view.kind()),
         namespace: view.namespace.to_string(),
         name: view.name.to_string(),
@@ -143,38 +143,38 @@ pub(in crate::cli) fn answer(pod: &RequestRead, snapshot: &Snapshot) -> Answer {
         holder: pod.holder.clone(),
         since: words::time(view.arrival),
         priority: view.priority,
-        limits: parts(pod, snapshot),
-        notes: snapshot.rights.notes.clone(),
+        limits: limit_details(pod, snapshot),
+        notes: snapshot.visibility.notes.clone(),
     }
 }
 
 /// Returns the limits and locks that a request needs or holds.
-fn parts(pod: &RequestRead, snapshot: &Snapshot) -> Vec<Share> {
+fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
     let uid = &pod.view.uid;
     let held = entries(snapshot, uid);
-    let mut wanted = snapshot.ledger.demand(uid);
-    if wanted.is_empty()
+    let mut requested = snapshot.ledger.demand(uid);
+    if requested.is_empty()
         && !pod.view.is_gate_open()
         && let Ask::Wants(wants) = &pod.view.ask
     {
-        wanted = wants
+        requested = wants
             .mentions
             .iter()
             .map(|it| (it.limit.clone(), it.amount))
             .collect();
     }
     for (limit, lease, _) in &held {
-        if !wanted.iter().any(|(key, _)| *key == limit.key) {
-            wanted.push((limit.key.clone(), lease.amount));
+        if !requested.iter().any(|(key, _)| *key == limit.key) {
+            requested.push((limit.key.clone(), lease.amount));
         }
     }
-    let part = |(key, amount): (LimitKey, Amount)| {
+    let detail = |(key, amount): (LimitKey, Amount)| {
         let limit = snapshot.limits.get(&key);
         let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
         let waiters = snapshot.ledger.waiters(&key);
         let own = waiters.iter().find(|it| it.uid == *uid);
         let (slots, mode) = words::parts(amount);
-        Share {
+        LimitDetail {
             kind: key.kind.word(),
             namespace: key.namespace.to_string(),
             key: key.text(),
@@ -193,11 +193,15 @@ fn parts(pod: &RequestRead, snapshot: &Snapshot) -> Vec<Share> {
                 .and_then(|it| it.position),
         }
     };
-    wanted.into_iter().map(part).collect()
+    requested.into_iter().map(detail).collect()
 }
 
 /// Returns the request's state as a predicate to follow its name, and the tone to display it in.
-pub(in crate::cli) fn how(explanation: &Answer, now: Micros, pod: &RequestRead) -> (String, Tone) {
+pub(in crate::cli) fn describe_state(
+    explanation: &Explanation,
+    now: Micros,
+    pod: &RequestInfo,
+) -> (String, Tone) {
     let age = words::age(now, pod.view.arrival);
     match explanation.state {
         State::Waiting | State::Aborting => (format!("has been waiting for {age}"), Tone::Notable),

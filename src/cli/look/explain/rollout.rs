@@ -10,7 +10,7 @@ use kube::api::Api;
 
 use crate::cli::look::Server;
 use crate::cli::look::remedy::set_slots;
-use crate::cli::look::request::{self, RequestRead};
+use crate::cli::look::request::{self, RequestInfo};
 use crate::cli::look::snapshot::Snapshot;
 use crate::cli::look::workload::Workload;
 use crate::ledger::{Cause, HolderKind, LimitKey, LimitKind, RequestState};
@@ -22,11 +22,11 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 /// StatefulSet.
 pub(in crate::cli) async fn advice(
     server: &Server,
-    pod: &RequestRead,
+    pod: &RequestInfo,
     snapshot: &Snapshot,
 ) -> Option<String> {
-    let replaces = |it: &&Workload| matches!(it.kind, "Deployment" | "StatefulSet");
-    let workload = pod.workload.as_ref().filter(replaces)?;
+    let is_supported = |it: &&Workload| matches!(it.kind, "Deployment" | "StatefulSet");
+    let workload = pod.workload.as_ref().filter(is_supported)?;
     let Some(RequestState::Waiting(Some(Cause::NoRoom(full)))) =
         snapshot.ledger.request_state(&pod.view.uid)
     else {
@@ -36,25 +36,25 @@ pub(in crate::cli) async fn advice(
     if status.entries().any(|it| it.kind != HolderKind::Pod) {
         return None;
     }
-    let places = request::places(status.entries());
-    let facts = request::facts(&server.client, HolderKind::Pod, &places).await;
-    let holders: Vec<RequestRead> = facts.into_values().flatten().collect();
-    let is_own = |it: &RequestRead| it.workload.as_ref() == Some(workload);
-    if holders.is_empty() || holders.len() != places.len() || !holders.iter().all(is_own) {
+    let keys = request::keys(status.entries());
+    let holder_info = request::lookup(&server.client, HolderKind::Pod, &keys).await;
+    let holders: Vec<RequestInfo> = holder_info.into_values().flatten().collect();
+    let is_own = |it: &RequestInfo| it.workload.as_ref() == Some(workload);
+    if holders.is_empty() || holders.len() != keys.len() || !holders.iter().all(is_own) {
         return None;
     }
-    let asked = snapshot.ledger.demand(&pod.view.uid);
-    let each = asked.iter().find(|it| it.0 == full)?.1.units();
-    let (is_current, update) = match workload.kind {
-        "Deployment" => of_deployment(server, workload, pod, &holders).await?,
-        _ => (true, of_set(server, workload, pod).await?),
+    let demand = snapshot.ledger.demand(&pod.view.uid);
+    let slots_per_pod = demand.iter().find(|it| it.0 == full)?.1.units();
+    let (is_current, rollout) = match workload.kind {
+        "Deployment" => read_deployment(server, workload, pod, &holders).await?,
+        _ => (true, read_stateful_set(server, workload, pod).await?),
     };
-    let update = Update {
+    let rollout = Rollout {
         running: u64::try_from(holders.len()).ok()?,
-        each,
-        ..update
+        slots_per_pod,
+        ..rollout
     };
-    match update.remedy(workload, pod.view.namespace.as_str(), &full) {
+    match rollout.remedy(workload, pod.view.namespace.as_str(), &full) {
         Some(remedy) => Some(format!(
             "; all holders are pods of the same {workload}, {remedy}"
         )),
@@ -66,12 +66,12 @@ pub(in crate::cli) async fn advice(
 }
 
 /// Reads the Deployment of a waiting pod. Also returns whether the pod has the current template.
-async fn of_deployment(
+async fn read_deployment(
     server: &Server,
     workload: &Workload,
-    pod: &RequestRead,
-    holders: &[RequestRead],
-) -> Option<(bool, Update)> {
+    pod: &RequestInfo,
+    holders: &[RequestInfo],
+) -> Option<(bool, Rollout)> {
     let namespace = pod.view.namespace.as_str();
     let deployments: Api<Deployment> = Api::namespaced(server.client.clone(), namespace);
     let deployment = deployments.get(&workload.name).await.ok()?;
@@ -81,30 +81,34 @@ async fn of_deployment(
     let revision = set.ok()?.metadata.annotations?.remove(REVISION);
     let current = deployment.metadata.annotations.as_ref()?.get(REVISION);
     let is_current = revision.as_ref() == current;
-    let has_template = |it: &RequestRead| it.template.as_deref() == Some(template);
-    let update = Update {
-        is_same: is_current && holders.iter().all(has_template),
-        ..Update::of(&deployment)?
+    let has_template = |it: &RequestInfo| it.template.as_deref() == Some(template);
+    let rollout = Rollout {
+        is_same_template: is_current && holders.iter().all(has_template),
+        ..Rollout::of(&deployment)?
     };
-    Some((is_current, update))
+    Some((is_current, rollout))
 }
 
 /// Reads the StatefulSet of a waiting pod. Its updates cannot deadlock, because each pod is stopped
 /// before its replacement is created.
-async fn of_set(server: &Server, workload: &Workload, pod: &RequestRead) -> Option<Update> {
+async fn read_stateful_set(
+    server: &Server,
+    workload: &Workload,
+    pod: &RequestInfo,
+) -> Option<Rollout> {
     let namespace = pod.view.namespace.as_str();
     let sets: Api<StatefulSet> = Api::namespaced(server.client.clone(), namespace);
     let set = sets.get(&workload.name).await.ok()?;
-    Some(Update {
+    Some(Rollout {
         replicas: u64::try_from(set.spec?.replicas.unwrap_or(1)).ok()?,
-        is_same: true,
-        ..Update::default()
+        is_same_template: true,
+        ..Rollout::default()
     })
 }
 
 /// The rollout state of a Deployment or StatefulSet whose pods hold all slots of a limit.
 #[derive(Clone, Copy, Debug, Default)]
-struct Update {
+struct Rollout {
     /// The desired number of pods.
     replicas: u64,
     /// `maxSurge` and `maxUnavailable`, as pod counts. `None` for the `Recreate` strategy.
@@ -113,12 +117,12 @@ struct Update {
     running: u64,
     /// Whether the holders and the waiting pod all have the current template, so that no update is
     /// in progress.
-    is_same: bool,
+    is_same_template: bool,
     /// The slots requested per pod.
-    each: u64,
+    slots_per_pod: u64,
 }
 
-impl Update {
+impl Rollout {
     fn of(deployment: &Deployment) -> Option<Self> {
         let spec = deployment.spec.as_ref()?;
         let replicas = u64::try_from(spec.replicas.unwrap_or(1)).ok()?;
@@ -126,9 +130,9 @@ impl Update {
         let rolls = strategy.is_none_or(|it| it.type_.as_deref() != Some("Recreate"));
         let rolling = strategy.and_then(|it| it.rolling_update.as_ref());
         let surge = rolling.and_then(|it| it.max_surge.as_ref());
-        let surge = share(surge, replicas, u64::div_ceil);
+        let surge = resolve_pod_count(surge, replicas, u64::div_ceil);
         let unavailable = rolling.and_then(|it| it.max_unavailable.as_ref());
-        let unavailable = share(unavailable, replicas, |all, of| {
+        let unavailable = resolve_pod_count(unavailable, replicas, |all, of| {
             all.checked_div(of).unwrap_or(0)
         });
         // As in Kubernetes: without surge, at least one pod may be unavailable.
@@ -142,33 +146,33 @@ impl Update {
 
     /// Describes the deadlock and the command that resolves it. Returns `None` if the update can
     /// proceed unaided.
-    fn remedy(&self, of: &Workload, namespace: &str, limit: &LimitKey) -> Option<String> {
+    fn remedy(&self, workload: &Workload, namespace: &str, limit: &LimitKey) -> Option<String> {
         let slots = |pods: u64| match limit.kind {
             LimitKind::Lock => String::new(),
             LimitKind::Limit => format!(
                 ", or add slots to the limit: `{}`",
-                set_slots(limit, pods.saturating_mul(self.each))
+                set_slots(limit, pods.saturating_mul(self.slots_per_pod))
             ),
         };
-        if self.is_same {
+        if self.is_same_template {
             let (replicas, running) = (self.replicas, self.running);
             return (replicas > running).then(|| {
                 format!(
                     "which has {replicas} replicas but capacity for only {running}; scale it down: `kubectl scale {}/{} -n {namespace} --replicas={running}`{}",
-                    of.kind.to_lowercase(),
-                    of.name,
+                    workload.kind.to_lowercase(),
+                    workload.name,
                     slots(replicas)
                 )
             });
         }
         let (surge, unavailable) = self.rolling?;
         // The Deployment stops an old pod only while more than the minimum number are available.
-        let kept = self.replicas.saturating_sub(unavailable);
-        if self.running > kept {
+        let min_available = self.replicas.saturating_sub(unavailable);
+        if self.running > min_available {
             return None;
         }
         let needed = self.replicas.saturating_sub(self.running).saturating_add(1);
-        let (what, patch) = match surge {
+        let (settings, patch) = match surge {
             0 => (
                 format!("maxUnavailable to {needed}"),
                 format!(r#"{{"maxUnavailable":{needed}}}"#),
@@ -179,16 +183,20 @@ impl Update {
             ),
         };
         Some(format!(
-            "which keeps them until a new pod is ready: set spec.strategy.rollingUpdate.{what} (`kubectl patch deployment/{} -n {namespace} -p '{{\"spec\":{{\"strategy\":{{\"rollingUpdate\":{patch}}}}}}}'`){}",
-            of.name,
-            slots(kept.saturating_add(1))
+            "which keeps them until a new pod is ready: set spec.strategy.rollingUpdate.{settings} (`kubectl patch deployment/{} -n {namespace} -p '{{\"spec\":{{\"strategy\":{{\"rollingUpdate\":{patch}}}}}}}'`){}",
+            workload.name,
+            slots(min_available.saturating_add(1))
         ))
     }
 }
 
 /// Resolves a pod count or a percentage of `replicas`. Defaults to 25%.
-fn share(said: Option<&IntOrString>, replicas: u64, rounded: impl Fn(u64, u64) -> u64) -> u64 {
-    let percent = match said {
+fn resolve_pod_count(
+    value: Option<&IntOrString>,
+    replicas: u64,
+    rounded: impl Fn(u64, u64) -> u64,
+) -> u64 {
+    let percent = match value {
         Some(IntOrString::Int(pods)) => return u64::try_from(*pods).unwrap_or(0),
         Some(IntOrString::String(text)) => text.trim_end_matches('%').parse().unwrap_or(0),
         None => 25,
@@ -204,24 +212,29 @@ mod tests {
 
     /// Returns the advice when `running` pods hold slots, all with either the waiting pod's
     /// template or an earlier one.
-    fn advice_for(replicas: u32, strategy: Value, running: u64, is_same: bool) -> Option<String> {
+    fn advice_for(
+        replicas: u32,
+        strategy: Value,
+        running: u64,
+        is_same_template: bool,
+    ) -> Option<String> {
         let spec =
             json!({"replicas": replicas, "strategy": strategy, "selector": {}, "template": {}});
         let deployment = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
-        let update = Update {
+        let rollout = Rollout {
             running,
-            is_same,
-            each: 2,
-            ..Update::of(&deployment).unwrap()
+            is_same_template,
+            slots_per_pod: 2,
+            ..Rollout::of(&deployment).unwrap()
         };
         let limit = LimitKey::new(LimitKind::Limit, "ns".into(), "gpu".into());
-        update.remedy(&Workload::spelled("deploy/web").unwrap(), "ns", &limit)
+        rollout.remedy(&Workload::parse("deploy/web").unwrap(), "ns", &limit)
     }
 
     #[test]
     fn each_deployment_gets_the_advice_that_helps() {
         let rolling = |surge: u32, unavailable: u32| json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}});
-        for (replicas, strategy, running, is_same, expected) in [
+        for (replicas, strategy, running, is_same_template, expected) in [
             // With the default strategy, a single replica is never allowed to be unavailable.
             (
                 1,
@@ -264,14 +277,14 @@ mod tests {
                 Some("--replicas=2`, or add slots to the limit: `sluice set slots gpu 6 -n ns`"),
             ),
         ] {
-            let advice = advice_for(replicas, strategy.clone(), running, is_same);
+            let advice = advice_for(replicas, strategy.clone(), running, is_same_template);
             let good = match expected {
                 Some(part) => advice.as_deref().is_some_and(|it| it.contains(part)),
                 None => advice.is_none(),
             };
             assert!(
                 good,
-                "{replicas} {strategy} {running} {is_same}: {advice:?}"
+                "{replicas} {strategy} {running} {is_same_template}: {advice:?}"
             );
         }
     }

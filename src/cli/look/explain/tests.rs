@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cli::look::claims;
-use crate::cli::look::waiting::Unseen;
+use crate::cli::look::waiting::HiddenRequests;
 use crate::cli::samples::{self, limit, snapshot, waiting};
 
-impl Answer {
+impl Explanation {
     /// Asserts the state and the reason, and that the message contains `part`.
     #[track_caller]
-    fn says(&self, state: State, reason: &str, part: &str) {
+    fn assert_status(&self, state: State, reason: &str, part: &str) {
         let message = &self.message;
         assert_eq!((self.state, &*self.reason), (state, reason), "{message}");
         assert!(message.contains(part), "{message}");
@@ -19,8 +19,8 @@ impl Answer {
 }
 
 /// Explains the first of `pods`.
-fn explain_first(objects: &[DynamicObject], pods: &[DynamicObject]) -> Answer {
-    answer(&samples::pod(&pods[0]), &snapshot(objects, pods))
+fn explain_first(objects: &[DynamicObject], pods: &[DynamicObject]) -> Explanation {
+    explain(&samples::pod(&pods[0]), &snapshot(objects, pods))
 }
 
 fn slots(text: &str) -> Value {
@@ -51,13 +51,13 @@ fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
         waiting("first", 1, slots("gpu")),
         waiting("second", 2, slots("gpu")),
     ];
-    let answer = explain_first(&[gpu], &pods);
-    answer.says(State::Waiting, "WaitingForSlots", "");
+    let explanation = explain_first(&[gpu], &pods);
+    explanation.assert_status(State::Waiting, "WaitingForSlots", "");
     assert_eq!(
-        answer.message,
+        explanation.message,
         "limit team/gpu is full; 3 of 3 slots are held, 2 ahead; held in this namespace by a, b (2)"
     );
-    let part = &answer.limits[0];
+    let part = &explanation.limits[0];
     assert_eq!(
         (part.position, part.of, part.in_use),
         (Some(3), Some(3), Some(3))
@@ -83,11 +83,11 @@ fn every_cause_has_its_sentence() {
     let family = limit("family", json!({"slots": 1, "perWorker": {}}), &[]);
     let mut fresh = limit("fresh", json!({"slots": 1}), &[]);
     fresh.data["status"] = json!({});
-    let mut aside = limit("aside", json!({"slots": 1}), &[]);
-    aside.metadata.annotations =
+    let mut quarantined = limit("aside", json!({"slots": 1}), &[]);
+    quarantined.metadata.annotations =
         Some([("sluice.dev/quarantine".to_owned(), "drill".to_owned())].into());
-    let objects = [small, paused, family, fresh, aside];
-    for (asked, reason, sentence) in [
+    let objects = [small, paused, family, fresh, quarantined];
+    for (requested, reason, message) in [
         (
             "nowhere",
             "LimitNotFound",
@@ -114,8 +114,8 @@ fn every_cause_has_its_sentence() {
             "slots are available and are being granted",
         ),
     ] {
-        let answer = explain_first(&objects, &[waiting("pod", 1, slots(asked))]);
-        answer.says(answer.state, reason, sentence);
+        let explanation = explain_first(&objects, &[waiting("pod", 1, slots(requested))]);
+        explanation.assert_status(explanation.state, reason, message);
     }
     let mut timed_out = waiting("pod", 1, slots("small"));
     let annotations = timed_out.metadata.annotations.as_mut().unwrap();
@@ -135,18 +135,18 @@ fn the_gates_of_other_controllers_are_named() {
         {"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}, {"name": "kueue.x-k8s.io/topology"},
     ]);
     let named = ". Other gates: kueue.x-k8s.io/admission, kueue.x-k8s.io/topology";
-    explain_first(&[gpu], &[pod]).says(State::Waiting, "OtherGates", named);
+    explain_first(&[gpu], &[pod]).assert_status(State::Waiting, "OtherGates", named);
 }
 
 #[test]
 fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
     let pod = waiting("pod", 1, slots("other/x"));
     let mut found = snapshot(&[], std::slice::from_ref(&pod));
-    found.rights.only = Some(["team".to_owned()].into());
-    let answer = answer(&samples::pod(&pod), &found);
-    answer.says(State::Waiting, "LimitNotReadable", "");
+    found.visibility.readable_namespaces = Some(["team".to_owned()].into());
+    let explanation = explain(&samples::pod(&pod), &found);
+    explanation.assert_status(State::Waiting, "LimitNotReadable", "");
     assert!(
-        answer
+        explanation
             .message
             .starts_with("permission denied reading limit other/x")
     );
@@ -155,14 +155,14 @@ fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
 /// The current time in these tests is 10:10.
 #[test]
 fn a_controller_has_some_seconds_to_count_a_waiting_request() {
-    let said_after = |minute: u32, count: i64| {
+    let reason_after = |minute: u32, count: i64| {
         let mut gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
         gpu.data["status"]["waiting"] = count.into();
         explain_first(&[gpu], &[waiting("pod", minute, slots("gpu"))]).reason
     };
-    assert_eq!(said_after(10, 0), "WaitingForSlots");
-    assert_eq!(said_after(9, 0), "NoController");
-    assert_eq!(said_after(9, 1), "WaitingForSlots");
+    assert_eq!(reason_after(10, 0), "WaitingForSlots");
+    assert_eq!(reason_after(9, 0), "NoController");
+    assert_eq!(reason_after(9, 1), "WaitingForSlots");
 }
 
 #[test]
@@ -172,16 +172,16 @@ fn a_pod_that_started_without_a_missing_limit_holds_nothing() {
         "a",
         json!({"sluice.dev/slots": "x", "sluice.dev/granted": record}),
     );
-    let answer = explain_first(&[], &[pod]);
-    answer.says(State::Held, "LimitIgnored", "");
+    let explanation = explain_first(&[], &[pod]);
+    explanation.assert_status(State::Held, "LimitIgnored", "");
 }
 
 #[test]
 fn a_pod_without_our_label_is_shown_as_not_managed() {
     let mut pod = waiting("pod", 1, slots("gpu"));
     pod.metadata.labels = None;
-    let answer = explain_first(&[], &[pod]);
-    answer.says(State::Waiting, "NotManaged", "label sluice.dev/managed");
+    let explanation = explain_first(&[], &[pod]);
+    explanation.assert_status(State::Waiting, "NotManaged", "label sluice.dev/managed");
 }
 
 #[test]
@@ -189,26 +189,26 @@ fn a_running_pod_shows_what_it_holds() {
     let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1)]);
     let annotations = granted("gpu", "uid-ConcurrencyLimit-gpu");
     let pod = running("a", annotations.clone());
-    let answer = explain_first(std::slice::from_ref(&gpu), &[pod]);
-    answer.says(State::Held, "SlotsGranted", "");
+    let explanation = explain_first(std::slice::from_ref(&gpu), &[pod]);
+    explanation.assert_status(State::Held, "SlotsGranted", "");
     assert_eq!(
-        answer.message,
+        explanation.message,
         "it has held 1 slot of limit team/gpu since 2026-11-21T10:00:00Z, token 1"
     );
-    assert!(answer.limits[0].held);
+    assert!(explanation.limits[0].held);
 
     let mut taken = gpu.clone();
     taken.data["status"]["leases"] = json!([]);
     taken.metadata.annotations =
         Some([("sluice.dev/release".to_owned(), "uid-a".to_owned())].into());
-    let answer = explain_first(&[taken], &[running("a", annotations.clone())]);
-    answer.says(State::Held, "NotCounted", "an operator released its slots");
+    let explanation = explain_first(&[taken], &[running("a", annotations.clone())]);
+    explanation.assert_status(State::Held, "NotCounted", "an operator released its slots");
 
-    let answer = explain_first(&[], &[running("a", annotations)]);
-    answer.says(State::Held, "NotCounted", "no longer exists");
+    let explanation = explain_first(&[], &[running("a", annotations)]);
+    explanation.assert_status(State::Held, "NotCounted", "no longer exists");
 
-    let answer = explain_first(&[gpu], &[running("past", slots("gpu"))]);
-    answer.says(
+    let explanation = explain_first(&[gpu], &[running("past", slots("gpu"))]);
+    explanation.assert_status(
         State::Held,
         "NotCounted",
         "the admission policies were missing",
@@ -221,24 +221,24 @@ fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
     let gpu = limit("gpu", confirmed, &[("a", 1)]);
     let mut ended = running("a", slots("gpu"));
     ended.data["status"]["phase"] = "Failed".into();
-    let answer = explain_first(&[gpu], &[ended.clone()]);
-    answer.says(
+    let explanation = explain_first(&[gpu], &[ended.clone()]);
+    explanation.assert_status(
         State::Ended,
         "AwaitingProof",
         "until its termination is confirmed",
     );
-    let answer = explain_first(&[], &[ended]);
+    let explanation = explain_first(&[], &[ended]);
     assert_eq!(
-        answer.message,
+        explanation.message,
         "it has terminated (Failed) and holds nothing"
     );
 
-    let answer = explain_first(&[], &[running("plain", json!({}))]);
-    answer.says(State::NotOurs, "AsksForNothing", "");
+    let explanation = explain_first(&[], &[running("plain", json!({}))]);
+    explanation.assert_status(State::NotOurs, "AsksForNothing", "");
 }
 
 /// Explains a claim in a cluster that contains `objects`.
-fn said_of_claim(objects: &[DynamicObject], claim: DynamicObject) -> Answer {
+fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
     let read = claims::read(claim, None);
     let mut found = snapshot(objects, &[]);
     let limits = std::mem::take(&mut found.limits);
@@ -248,19 +248,19 @@ fn said_of_claim(objects: &[DynamicObject], claim: DynamicObject) -> Answer {
         Vec::new(),
         samples::NOW,
     );
-    answer(&read, &found)
+    explain(&read, &found)
 }
 
 #[test]
 fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
     let gpu = || limit("gpu", json!({"slots": 2}), &[("a", 2)]);
-    let asks = json!({"slots": [{"limit": "gpu"}], "holder": "host-1: import"});
-    let of = |status| samples::claim("c", 1, asks.clone(), status);
-    let answer = said_of_claim(&[gpu()], of(json!({})));
+    let spec = json!({"slots": [{"limit": "gpu"}], "holder": "host-1: import"});
+    let of = |status| samples::claim("c", 1, spec.clone(), status);
+    let explanation = explain_claim(&[gpu()], of(json!({})));
     let held = "2 of 2 slots are held, 0 ahead";
-    answer.says(State::Waiting, "WaitingForSlots", held);
-    assert_eq!(answer.kind, "SlotClaim");
-    assert_eq!(answer.holder.as_deref(), Some("host-1: import"));
+    explanation.assert_status(State::Waiting, "WaitingForSlots", held);
+    assert_eq!(explanation.kind, "SlotClaim");
+    assert_eq!(explanation.holder.as_deref(), Some("host-1: import"));
 
     let mut held = limit("gpu", json!({"slots": 2}), &[("c", 1)]);
     held.data["status"]["leases"][0]["kind"] = "Claim".into();
@@ -268,29 +268,29 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
                        "uid": "uid-ConcurrencyLimit-gpu", "slots": 1, "token": 1});
     let granted = json!({"phase": "Granted", "attempt": 0, "grants": [grant],
                          "leaseDurationSeconds": 60, "lockDelaySeconds": 5});
-    let answer = said_of_claim(&[held.clone()], of(granted.clone()));
-    answer.says(State::Held, "SlotsGranted", "token 1");
+    let explanation = explain_claim(&[held.clone()], of(granted.clone()));
+    explanation.assert_status(State::Held, "SlotsGranted", "token 1");
 
-    let mut back = of(granted.clone());
-    back.data["spec"]["release"] = true.into();
-    let answer = said_of_claim(&[held.clone()], back);
-    answer.says(State::Held, "Releasing", "");
+    let mut released = of(granted.clone());
+    released.data["spec"]["release"] = true.into();
+    let explanation = explain_claim(&[held.clone()], released);
+    explanation.assert_status(State::Held, "Releasing", "");
 
     let mut revoked = granted;
     revoked["phase"] = "Revoked".into();
     revoked["reason"] = "MaxHold".into();
     revoked["message"] = "it was held too long".into();
-    let answer = said_of_claim(&[held], of(revoked));
-    answer.says(State::Ended, "MaxHold", "");
+    let explanation = explain_claim(&[held], of(revoked));
+    explanation.assert_status(State::Ended, "MaxHold", "");
     assert_eq!(
-        answer.message,
+        explanation.message,
         "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in use until its holder is guaranteed to have noticed (at most 68 s)"
     );
 
     let denied = json!({"phase": "Denied", "reason": "LimitNotFound", "message": "limit team/x does not exist",
                         "attempt": 4_294_967_296_u64});
-    let answer = said_of_claim(&[gpu()], of(denied));
-    answer.says(State::Ended, "LimitNotFound", "");
+    let explanation = explain_claim(&[gpu()], of(denied));
+    explanation.assert_status(State::Ended, "LimitNotFound", "");
 }
 
 /// The controller's message is used for causes that only the controller can observe, and for
@@ -299,17 +299,17 @@ fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
 fn the_message_of_the_controller_is_used_if_reading_is_not_enough() {
     let free = limit("gpu", json!({"slots": 1}), &[]);
     let pod = waiting("pod", 1, slots("gpu"));
-    let word = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
-    let told = |found: &Snapshot| {
-        let answer = answer(&samples::pod(&pod), found);
-        (answer.reason.into_owned(), answer.message)
+    let event = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
+    let status = |found: &Snapshot| {
+        let explanation = explain(&samples::pod(&pod), found);
+        (explanation.reason.into_owned(), explanation.message)
     };
     for (reason, counts) in [("AbortRefused", true), ("WaitingForSlots", false)] {
         let mut found = snapshot(std::slice::from_ref(&free), std::slice::from_ref(&pod));
-        found.heard.insert("uid-pod".into(), word(reason));
-        assert_eq!(told(&found) == word(reason), counts, "{reason}");
-        found.rights.only = Some(["other".to_owned()].into());
-        assert_eq!(told(&found), word(reason));
+        found.events.insert("uid-pod".into(), event(reason));
+        assert_eq!(status(&found) == event(reason), counts, "{reason}");
+        found.visibility.readable_namespaces = Some(["other".to_owned()].into());
+        assert_eq!(status(&found), event(reason));
     }
 }
 
@@ -319,11 +319,11 @@ fn requests_ahead_are_not_counted_if_some_may_not_be_read() {
     let gpu = limit("gpu", open, &[("a", 1)]);
     let pod = waiting("pod", 1, slots("gpu"));
     let mut found = snapshot(&[gpu], std::slice::from_ref(&pod));
-    found.rights.unseen = Unseen::Others;
-    let answer = answer(&samples::pod(&pod), &found);
-    assert_eq!(answer.limits[0].position, None);
+    found.visibility.hidden = HiddenRequests::OtherNamespaces;
+    let explanation = explain(&samples::pod(&pod), &found);
+    assert_eq!(explanation.limits[0].position, None);
     assert_eq!(
-        answer.message,
+        explanation.message,
         "limit team/gpu is full; 1 of 1 slots are held; held in this namespace by a"
     );
 }
@@ -333,8 +333,8 @@ fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
     let gpu = limit("gpu", json!({"slots": 1}), &[]);
     let mut pod = running("past", slots("team/gpu"));
     pod.metadata.namespace = Some("other".to_owned());
-    let answer = explain_first(&[gpu], &[pod]);
-    answer.says(
+    let explanation = explain_first(&[gpu], &[pod]);
+    explanation.assert_status(
         State::Held,
         "NotCounted",
         "will not be: limit team/gpu does not serve this namespace",
@@ -349,11 +349,11 @@ fn pods_that_failed_or_fit_on_no_node_say_why() {
     let mut found = snapshot(&[], std::slice::from_ref(&late));
     // The pod's status is more specific than the event that preceded the failure.
     let event = ("SlotTimeout".to_owned(), "it waited too long".to_owned());
-    found.heard.insert("uid-late".into(), event);
-    let answer = answer(&samples::pod(&late), &found);
-    assert_eq!(answer.reason, "SlotTimeout");
+    found.events.insert("uid-late".into(), event);
+    let explanation = explain(&samples::pod(&late), &found);
+    assert_eq!(explanation.reason, "SlotTimeout");
     assert_eq!(
-        answer.message,
+        explanation.message,
         "it has terminated (Failed) and holds nothing. SlotTimeout: no slots within 9 s"
     );
 
@@ -361,10 +361,10 @@ fn pods_that_failed_or_fit_on_no_node_say_why() {
     let mut pod = running("a", granted("gpu", "uid-ConcurrencyLimit-gpu"));
     pod.data["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}]});
-    let answer = explain_first(&[gpu], &[pod]);
-    answer.says(State::Held, "SlotsGranted", "");
+    let explanation = explain_first(&[gpu], &[pod]);
+    explanation.assert_status(State::Held, "SlotsGranted", "");
     assert!(
-        answer
+        explanation
             .message
             .ends_with("the pod is unschedulable: 0/3 nodes are available")
     );

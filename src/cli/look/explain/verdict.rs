@@ -4,35 +4,35 @@
 use std::borrow::Cow;
 
 use super::State;
-use crate::cli::look::controllers::{Pulse, no_service};
-use crate::cli::look::request::{self, RequestRead};
+use crate::cli::look::controllers::{ControllerHealth, unserved_message};
+use crate::cli::look::request::{self, RequestInfo};
 use crate::cli::look::snapshot::Snapshot;
-use crate::cli::look::told::{hidden, told};
+use crate::cli::look::told::{request_status, unreadable_limit};
 use crate::cli::look::{rows, words};
 use crate::ledger::{
     Amount, ClaimView, HolderKind, Lease, LimitKey, LimitObject, Mode, NO_PODS, Parsed, Reason,
-    ReleasePolicy, Told, Uid,
+    ReleasePolicy, RequestStatus, Uid,
 };
 
 /// The reasons for which a pod or Job stops waiting without a grant: it timed out, or a newer
 /// request replaced it.
-const GAVE_UP: [Reason; 2] = [Reason::SlotTimeout, Reason::Superseded];
+const ABANDON_REASONS: [Reason; 2] = [Reason::SlotTimeout, Reason::Superseded];
 
 /// A state, a reason and a message.
-pub(super) type Verdict = (State, Cow<'static, str>, String);
+pub(super) type StatusParts = (State, Cow<'static, str>, String);
 
 /// Returns the state, reason and message of a pod, claim or Job.
-pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
+pub(super) fn classify(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let view = &pod.view;
-    let asks_nothing = !pod.asks && view.granted.is_none();
-    if asks_nothing && view.is_gate_open() {
+    let requests_nothing = !pod.has_request && view.granted.is_none();
+    if requests_nothing && view.is_gate_open() {
         let mut text = "it has none of the annotations sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits".to_owned();
-        if let Some(why) = &pod.unscheduled {
-            text.push_str(&format!("; the pod is unschedulable: {why}"));
+        if let Some(cause) = &pod.unscheduled {
+            text.push_str(&format!("; the pod is unschedulable: {cause}"));
         }
         return (State::NotOurs, "AsksForNothing".into(), text);
     }
-    if request::is_over(&pod.phase) {
+    if request::is_terminal(&pod.phase) {
         return match view.claim {
             Some(_) => ended_claim(pod, snapshot),
             None => ended(pod, snapshot),
@@ -57,22 +57,23 @@ pub(super) fn judge(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
                 .to_owned(),
         );
     }
-    waits(pod, snapshot)
+    waiting(pod, snapshot)
 }
 
-fn waits(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
-    let mut told = told(snapshot, &pod.view.uid).unwrap_or_else(Told::just_come);
-    if told.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
-        told.message = format!(
+fn waiting(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let mut status =
+        request_status(snapshot, &pod.view.uid).unwrap_or_else(RequestStatus::just_come);
+    if status.reason() == Reason::OtherGates && !pod.other_gates.is_empty() {
+        status.message = format!(
             "{}. Other gates: {}",
-            told.message,
+            status.message,
             pod.other_gates.join(", ")
         );
     }
-    (told.phase().into(), told.reason, told.message)
+    (status.phase().into(), status.reason, status.message)
 }
 
-fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
+fn held(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let view = &pod.view;
     let entries = entries(snapshot, &view.uid);
     let held = entries.iter();
@@ -106,8 +107,8 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
             Some(_) if !snapshot.ledger.serves(key, &view.namespace) => format!(
                 "{key} does not count it, because it does not serve this namespace (spec.allowedNamespaces)"
             ),
-            Some(_) if let Some(why) = unserved(snapshot, view.namespace.as_str()) => {
-                format!("{key} does not count it, and will not: {why}")
+            Some(_) if let Some(cause) = unserved(snapshot, view.namespace.as_str()) => {
+                format!("{key} does not count it, and will not: {cause}")
             }
             Some(_) => format!(
                 "{key} does not count it yet; a controller will count it within ten minutes"
@@ -116,12 +117,12 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     }
     if text.is_empty()
         && view.granted.is_some()
-        && let Some(why) = unserved(snapshot, view.namespace.as_str())
+        && let Some(cause) = unserved(snapshot, view.namespace.as_str())
     {
         return (
             State::Held,
             "NotCounted".into(),
-            format!("it is not counted: {why}"),
+            format!("it is not counted: {cause}"),
         );
     }
     if let Some(claim) = &view.claim
@@ -148,8 +149,8 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
     if view.job.is_some_and(|job| job.lacks_pods) {
         text.push(NO_PODS.to_owned());
     }
-    if let Some(why) = &pod.unscheduled {
-        text.push(format!("the pod is unschedulable: {why}"));
+    if let Some(cause) = &pod.unscheduled {
+        text.push(format!("the pod is unschedulable: {cause}"));
     }
     let reason = match (adopted, lost.is_empty()) {
         (true, _) => "Adopted",
@@ -161,44 +162,44 @@ fn held(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
 
 /// Returns the warning for a namespace that is known to be unserved.
 fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
-    let is_unserved = snapshot.controllers.of(namespace) == Pulse::Unserved;
-    is_unserved.then(|| no_service(namespace))
+    let is_unserved = snapshot.controllers.health_of(namespace) == ControllerHealth::Unserved;
+    is_unserved.then(|| unserved_message(namespace))
 }
 
 /// Describes a pod that is running without a grant, including whether it will ever be counted.
-fn uncounted(pod: &RequestRead, snapshot: &Snapshot) -> String {
-    const PAST: &str = "it did not wait for its slots, because it was created while the admission policies were missing, or its gate was removed manually";
+fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
+    const BYPASSED: &str = "it did not wait for its slots, because it was created while the admission policies were missing, or its gate was removed manually";
     let uid = &pod.view.uid;
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
         return format!("it did not wait for its slots, and is not counted: {why}");
     }
-    if let Some(hidden) = hidden(snapshot, uid) {
+    if let Some(hidden) = unreadable_limit(snapshot, uid) {
         return format!(
-            "{PAST}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
+            "{BYPASSED}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
         );
     }
     let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(
-            "{PAST}. There is nothing to count: rate limits and disabled limits do not track holders"
+            "{BYPASSED}. There is nothing to count: rate limits and disabled limits do not track holders"
         ),
         (false, None) => format!(
-            "{PAST}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
+            "{BYPASSED}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
         ),
-        (true, Some(why)) => format!("{PAST}. It is not counted, and will not be: {why}"),
+        (true, Some(why)) => format!("{BYPASSED}. It is not counted, and will not be: {why}"),
         (false, Some(why)) => {
             let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
             let soon = soon.join(", ");
             format!(
-                "{PAST}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
+                "{BYPASSED}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
             )
         }
     }
 }
 
 /// Describes a granted claim that its holder has released, or that no limit counts.
-fn held_by_claim(claim: &ClaimView, holds: &str) -> Verdict {
+fn held_by_claim(claim: &ClaimView, holds: &str) -> StatusParts {
     match (claim.release, holds.is_empty()) {
         (true, true) => (
             State::Ended,
@@ -220,25 +221,25 @@ fn held_by_claim(claim: &ClaimView, holds: &str) -> Verdict {
 }
 
 /// Describes a finished claim: its status message, and any slots that are still lingering.
-fn ended_claim(read: &RequestRead, snapshot: &Snapshot) -> Verdict {
-    let (reason, message) = read.said.clone().unwrap_or_default();
+fn ended_claim(read: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
+    let (reason, message) = read.reported.clone().unwrap_or_default();
     let reason = Some(reason).filter(|it| !it.is_empty());
     let mut text = format!("it has finished ({})", read.phase);
     if !message.is_empty() {
         text.push_str(&format!(": {message}"));
     }
-    let kept: Vec<String> = entries(snapshot, &read.view.uid)
+    let lingering: Vec<String> = entries(snapshot, &read.view.uid)
         .iter()
         .map(|(limit, ..)| limit.key.to_string())
         .collect();
-    if !kept.is_empty() {
+    if !lingering.is_empty() {
         let terms = read.view.claim.as_ref().and_then(|claim| claim.terms);
-        let most = terms.map_or_else(String::new, |terms| {
+        let bound = terms.map_or_else(String::new, |terms| {
             format!(" (at most {} s)", terms.linger().0 / 1_000)
         });
         text.push_str(&format!(
-            "; its slots of {} remain in use until its holder is guaranteed to have noticed{most}",
-            kept.join(", ")
+            "; its slots of {} remain in use until its holder is guaranteed to have noticed{bound}",
+            lingering.join(", ")
         ));
     }
     let reason = reason.unwrap_or_else(|| read.phase.clone());
@@ -246,7 +247,7 @@ fn ended_claim(read: &RequestRead, snapshot: &Snapshot) -> Verdict {
 }
 
 fn holds(key: &LimitKey, lease: &Lease) -> String {
-    let what = match lease.amount {
+    let amount = match lease.amount {
         Amount::Slots(slots) | Amount::Rate(slots) => {
             format!("{} of {key}", words::counted(slots, "slot"))
         }
@@ -254,7 +255,10 @@ fn holds(key: &LimitKey, lease: &Lease) -> String {
         Amount::Exclusive => format!("{key} exclusively"),
     };
     let since = words::time(lease.granted_at);
-    format!("it has held {what} since {since}, token {}", lease.token.0)
+    format!(
+        "it has held {amount} since {since}, token {}",
+        lease.token.0
+    )
 }
 
 fn is_disabled(limit: &LimitObject) -> bool {
@@ -262,48 +266,48 @@ fn is_disabled(limit: &LimitObject) -> bool {
     spec.is_some_and(|spec| spec.mode == Mode::Disabled)
 }
 
-fn ended(pod: &RequestRead, snapshot: &Snapshot) -> Verdict {
+fn ended(pod: &RequestInfo, snapshot: &Snapshot) -> StatusParts {
     let phase = &pod.phase;
     let entries = entries(snapshot, &pod.view.uid);
-    let kept: Vec<String> = entries
+    let lingering: Vec<String> = entries
         .iter()
         .map(|(limit, ..)| {
             let confirmed =
                 matches!(&limit.spec, Parsed::Read(spec) if spec.release == ReleasePolicy::Confirmed);
-            let how = if confirmed {
+            let duration = if confirmed {
                 "until its termination is confirmed (releasePolicy: Confirmed)"
             } else {
                 "for settleSeconds, because the pod's termination could not be confirmed"
             };
-            format!("{} keeps its slots {how}", limit.key)
+            format!("{} keeps its slots {duration}", limit.key)
         })
         .collect();
-    if kept.is_empty() {
-        let mut text = match hidden(snapshot, &pod.view.uid) {
+    if lingering.is_empty() {
+        let mut text = match unreadable_limit(snapshot, &pod.view.uid) {
             Some(limit) => format!(
                 "it has terminated ({phase}). You do not have permission to read {limit}, so it is unknown whether its slots are free"
             ),
             None => format!("it has terminated ({phase}) and holds nothing"),
         };
         let mut reason = "Ended";
-        let heard = snapshot.heard.get(&pod.view.uid);
-        let heard = heard.filter(|it| GAVE_UP.contains(&Reason::parse(&it.0)));
-        let said = match pod.view.kind() {
+        let event = snapshot.events.get(&pod.view.uid);
+        let event = event.filter(|it| ABANDON_REASONS.contains(&Reason::parse(&it.0)));
+        let reported = match pod.view.kind() {
             // A Job's status does not reliably show why it stopped waiting.
-            HolderKind::Job => heard.or(pod.said.as_ref()),
+            HolderKind::Job => event.or(pod.reported.as_ref()),
             // The status is more specific than the event.
-            HolderKind::Pod | HolderKind::Claim => pod.said.as_ref().or(heard),
+            HolderKind::Pod | HolderKind::Claim => pod.reported.as_ref().or(event),
         };
-        if let Some((word, why)) = said {
-            text.push_str(&format!(". {word}: {why}"));
-            let parsed = Reason::parse(word);
-            if GAVE_UP.contains(&parsed) {
+        if let Some((reported_reason, cause)) = reported {
+            text.push_str(&format!(". {reported_reason}: {cause}"));
+            let parsed = Reason::parse(reported_reason);
+            if ABANDON_REASONS.contains(&parsed) {
                 reason = parsed.as_str();
             }
         }
         return (State::Ended, reason.into(), text);
     }
-    let text = format!("it has terminated ({phase}); {}", kept.join("; "));
+    let text = format!("it has terminated ({phase}); {}", lingering.join("; "));
     (State::Ended, Reason::AwaitingProof.as_str().into(), text)
 }
 

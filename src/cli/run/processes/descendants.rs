@@ -8,15 +8,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::{Identity, Pid, Process, Table, below, table};
+use super::{Identity, Pid, Process, ProcessTable, descendants_of, table};
 use crate::cli::run::platform;
 
 /// Interval between scans on systems without a subreaper. Each scan spawns `ps`.
-const SCAN_EVERY: Duration = Duration::from_secs(2);
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The direct and indirect children of a root process.
 pub(in crate::cli) struct Descendants {
-    table: &'static dyn Table,
+    table: &'static dyn ProcessTable,
     root: Pid,
     /// The claim name to search environments for. Empty to disable the search.
     claim: String,
@@ -47,7 +47,7 @@ impl Descendants {
 
     /// Periodically records new descendants before they can become orphans. Does nothing where orphans are adopted.
     pub(in crate::cli) fn refresh(&mut self) {
-        if !platform::is_linux() && self.scanned_at.elapsed() >= SCAN_EVERY {
+        if !platform::is_linux() && self.scanned_at.elapsed() >= SCAN_INTERVAL {
             self.scan(&[]);
         }
     }
@@ -63,8 +63,8 @@ impl Descendants {
             |it: &&Process| marked.contains(&it.pid) || self.known.contains(&it.identity());
         let mut found: Vec<Pid> = all.iter().filter(is_ours).map(|it| it.pid).collect();
         found.push(self.root);
-        found.extend(below(&all, &found));
-        all.retain(|it| it.pid != self.root && found.contains(&it.pid) && !it.has_ended());
+        found.extend(descendants_of(&all, &found));
+        all.retain(|it| it.pid != self.root && found.contains(&it.pid) && !it.has_exited());
         self.known = all.iter().map(Process::identity).collect();
         self.known.iter().map(|it| it.pid()).collect()
     }
@@ -76,7 +76,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::super::ps::Ps;
-    use super::super::{ask, end};
+    use super::super::{force_kill, terminate};
     use super::*;
 
     fn tracked_by_ps(root: Pid) -> Descendants {
@@ -98,12 +98,12 @@ mod tests {
         let mut descendants = tracked_by_ps(root);
         assert_eq!(descendants.running(), [orphan]);
 
-        ask(&[root, orphan]);
+        terminate(&[root, orphan]);
         shell.wait().unwrap();
         assert_eq!(tracked_by_ps(root).running(), []);
         assert_eq!(descendants.running(), [orphan]);
 
-        end(&descendants.running());
+        force_kill(&descendants.running());
         let deadline = Instant::now() + Duration::from_secs(30);
         while !descendants.running().is_empty() {
             assert!(Instant::now() < deadline, "the orphan is still running");

@@ -1,18 +1,18 @@
 //! Reads the process table from `/proc` (Linux).
 
-use super::{Pid, Process, Table};
+use super::{Pid, Process, ProcessTable};
 
 /// The process table in `/proc`.
 pub(super) struct Procfs;
 
-impl Table for Procfs {
+impl ProcessTable for Procfs {
     fn process(&self, pid: Pid) -> Option<Process> {
         let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
         parse(pid, &String::from_utf8_lossy(&stat))
     }
 
     fn processes(&self) -> Vec<Process> {
-        numbers().filter_map(|it| self.process(it)).collect()
+        pids().filter_map(|it| self.process(it)).collect()
     }
 
     fn with_variable(&self, variable: &str) -> Vec<Pid> {
@@ -21,7 +21,7 @@ impl Table for Procfs {
                 .iter()
                 .any(|it| it == variable.as_bytes())
         };
-        numbers().filter(has).collect()
+        pids().filter(has).collect()
     }
 
     fn name(&self, pid: Pid) -> Option<String> {
@@ -45,7 +45,7 @@ fn strings(pid: Pid, file: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns the IDs of all processes.
-pub(super) fn numbers() -> impl Iterator<Item = Pid> {
+pub(super) fn pids() -> impl Iterator<Item = Pid> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|it| it.file_name().to_str()?.parse().ok().map(Pid::from_raw))
 }

@@ -5,7 +5,7 @@
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-use super::{Pid, Process, Table};
+use super::{Pid, Process, ProcessTable};
 use crate::cli::run::platform;
 
 /// The option that appends the environment to the command line.
@@ -16,7 +16,7 @@ const COLUMNS: [&str; 5] = ["ppid=", "pgid=", "tpgid=", "stat=", "lstart="];
 /// The process table as reported by `ps`.
 pub(super) struct Ps;
 
-impl Table for Ps {
+impl ProcessTable for Ps {
     fn process(&self, pid: Pid) -> Option<Process> {
         let rows = rows(&["-p", &pid.to_string()], &COLUMNS);
         rows.first().and_then(|(pid, row)| parse(*pid, row))
@@ -109,7 +109,7 @@ mod tests {
     fn ps_describes_this_process() {
         let own = Ps.process(Pid::this()).unwrap();
         assert_eq!(own.parent, Pid::parent());
-        assert!(own.started.is_some() && !own.has_ended());
+        assert!(own.started.is_some() && !own.has_exited());
         assert!(
             Ps.processes()
                 .iter()

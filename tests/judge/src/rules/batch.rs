@@ -5,13 +5,13 @@ use crate::change::Change;
 use crate::checker::Report;
 use crate::limit::Status;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges the chain of batches of one incarnation.
 pub(super) struct BatchChain;
 
 impl Rule for BatchChain {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };

@@ -10,7 +10,7 @@ use crate::limit::{Limit, Status};
 use crate::request::Amount;
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges each version by itself, and against the one before.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(super) struct Capacity {
 }
 
 impl Rule for Capacity {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };

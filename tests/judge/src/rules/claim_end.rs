@@ -12,11 +12,11 @@ use crate::evidence::was_released;
 use crate::limit::Limit;
 use crate::request::Entry;
 use crate::who::Claimant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// What is wrong with the removal of a claim's entry.
 pub(super) fn claim_loss(
-    world: &World,
+    world: &ClusterState,
     change: &LimitChange,
     new: &Limit,
     entry: &Entry,
@@ -86,7 +86,7 @@ fn linger_ms(entry: &Entry, claimant: &Claimant) -> i64 {
 
 /// Reports a lease that was removed sooner than `at_least_ms` after `since`.
 fn too_early(
-    world: &World,
+    world: &ClusterState,
     since: Option<i64>,
     at_least_ms: i64,
     what: &str,

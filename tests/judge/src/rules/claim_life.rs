@@ -13,16 +13,16 @@ use crate::checker::Report;
 use crate::claim::{Claim, Phase};
 use crate::violation::Invariant;
 use crate::who::Claimant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// How soon a grant may lapse if its holder has not renewed it, in milliseconds.
 const LAPSE_MS: i64 = 15_000;
 
 /// Judges each version of a claim against the one before.
-pub(super) struct ClaimLife;
+pub(super) struct ClaimLifecycle;
 
-impl Rule for ClaimLife {
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>) {
+impl Rule for ClaimLifecycle {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Claim(change) = change else {
             return;
         };
@@ -97,7 +97,7 @@ fn may_follow(old: Phase, new: Phase) -> bool {
 }
 
 /// What is wrong with the time of a revoke by expiry.
-fn revoked_early(world: &World, claimant: &Claimant, old: &Claim) -> Option<String> {
+fn revoked_early(world: &ClusterState, claimant: &Claimant, old: &Claim) -> Option<String> {
     if old.follows_pod {
         return Some("a claim that lives as long as a pod has expired".into());
     }

@@ -4,13 +4,13 @@ use super::Rule;
 use crate::change::Change;
 use crate::checker::Report;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges the epochs of one incarnation.
 pub(super) struct Epoch;
 
 impl Rule for Epoch {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };

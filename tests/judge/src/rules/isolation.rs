@@ -9,13 +9,13 @@ use crate::change::{Change, LimitChange};
 use crate::checker::Report;
 use crate::limit::Limit;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges the holders that a write adds, both new ones and those that a recount found.
 pub(super) struct Isolation;
 
 impl Rule for Isolation {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };

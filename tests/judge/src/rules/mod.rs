@@ -21,14 +21,14 @@ mod token;
 use super::change::Change;
 use super::checker::Report;
 use super::scope::Scope;
-use super::world::World;
+use super::world::ClusterState;
 
 pub(super) use physical::running;
 
 /// One rule, with what it remembers.
 pub(super) trait Rule {
     /// Judges a write; `world` is the cluster after it.
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>);
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>);
 }
 
 /// All rules that hold at every revision.
@@ -44,7 +44,7 @@ pub(super) fn all(scope: &Scope) -> Vec<Box<dyn Rule>> {
         Box::new(isolation::Isolation),
         Box::new(batch::BatchChain),
         Box::new(epoch::Epoch),
-        Box::new(claim_life::ClaimLife),
+        Box::new(claim_life::ClaimLifecycle),
         Box::new(rate::Rate::default()),
     ]
 }

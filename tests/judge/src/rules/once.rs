@@ -7,7 +7,7 @@ use super::Rule;
 use crate::change::Change;
 use crate::checker::Report;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Remembers the pods whose gate was removed.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct Once {
 }
 
 impl Rule for Once {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Pod(change) = change else { return };
         let (Some(old), Some(new)) = (&change.old, &change.new) else {
             return;

@@ -19,7 +19,7 @@ use crate::resolve::{Want, claim_wants, rates, wants};
 use crate::scope::Scope;
 use crate::version::ObjectRef;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges every removal of the gate, and every grant of a claim.
 pub(super) struct OpenGate {
@@ -34,7 +34,7 @@ impl OpenGate {
     }
 
     /// What is wrong with this grant.
-    fn faults(&self, world: &World, told: &Told<'_>) -> Vec<String> {
+    fn faults(&self, world: &ClusterState, told: &Told<'_>) -> Vec<String> {
         let record = match told.record {
             None => return vec!["its gate was removed without a record of a grant".into()],
             Some(Err(why)) => {
@@ -66,7 +66,7 @@ impl OpenGate {
     /// What is wrong with one lease of the record.
     fn undurable(
         &self,
-        world: &World,
+        world: &ClusterState,
         uid: &str,
         record: &Record,
         lease: &RecordedLease,
@@ -111,7 +111,7 @@ impl OpenGate {
 }
 
 impl Rule for OpenGate {
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let (place, told) = match change {
             Change::Pod(change) => {
                 let told = change
@@ -146,7 +146,7 @@ struct Told<'a> {
 }
 
 impl<'a> Told<'a> {
-    fn pod(world: &World, pod: &'a Pod) -> Self {
+    fn pod(world: &ClusterState, pod: &'a Pod) -> Self {
         Self {
             uid: &pod.uid,
             namespace: &pod.namespace,
@@ -158,7 +158,7 @@ impl<'a> Told<'a> {
         }
     }
 
-    fn claim(world: &World, claim: &'a Claim) -> Self {
+    fn claim(world: &ClusterState, claim: &'a Claim) -> Self {
         Self {
             uid: &claim.uid,
             namespace: &claim.namespace,
@@ -187,7 +187,7 @@ fn has_lease(status: &Status, uid: &str, record: &Record, lease: &RecordedLease)
 
 /// Differences between the limits that the request names and those in the record.
 fn uncovered(
-    world: &World,
+    world: &ClusterState,
     told: &Told<'_>,
     record: &Record,
     wants: &BTreeMap<ObjectRef, Want>,
@@ -238,7 +238,7 @@ fn uncovered(
 
 /// Rates that a pod asks for, and that no entry shows as taken.
 fn untaken(
-    world: &World,
+    world: &ClusterState,
     told: &Told<'_>,
     record: &Record,
     rates: &BTreeMap<ObjectRef, Want>,
@@ -268,7 +268,7 @@ fn untaken(
 }
 
 /// Whether both belong to one family that once had another label, or was no family.
-fn are_of_changed_family(world: &World, one: &ObjectRef, other: &ObjectRef) -> bool {
+fn are_of_changed_family(world: &ClusterState, one: &ObjectRef, other: &ObjectRef) -> bool {
     let family = |place: &ObjectRef| {
         let name = place.name.rsplit_once("--").map(|(family, _)| family);
         ObjectRef::new(
@@ -286,7 +286,7 @@ fn are_of_changed_family(world: &World, one: &ObjectRef, other: &ObjectRef) -> b
     family(one) == family(other) && changed(family(one))
 }
 
-fn is_gone(world: &World, family: Option<&ObjectRef>) -> bool {
+fn is_gone(world: &ClusterState, family: Option<&ObjectRef>) -> bool {
     family.is_some_and(|family| world.limit(family).is_none())
 }
 
@@ -296,7 +296,7 @@ fn is_gone(world: &World, family: Option<&ObjectRef>) -> bool {
 /// A recount raises no attempt in a namespace that the new limit does not serve, and
 /// does not count the pods there (docs/internals/design.md 5.4). So a patch from before
 /// the limit was there may still open a gate, if the request is older than the limit.
-fn may_be_absent(world: &World, told: &Told<'_>, place: &ObjectRef) -> bool {
+fn may_be_absent(world: &ClusterState, told: &Told<'_>, place: &ObjectRef) -> bool {
     let ignores_missing = told.ignores_missing;
     let former_was_open = || Some(world.former(place)?.status.open);
     match world.limit(place) {

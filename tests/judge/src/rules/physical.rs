@@ -13,14 +13,14 @@ use crate::pod::Pod;
 use crate::request::{Amount, RecordedLease};
 use crate::version::{Kind, ObjectRef};
 use crate::violation::Invariant;
-use crate::who::Who;
-use crate::world::World;
+use crate::who::Candidate;
+use crate::world::ClusterState;
 
 /// Counts the holders at each grant.
 pub(super) struct Physical;
 
 impl Rule for Physical {
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let (place, uid) = match change {
             Change::Pod(change) if change.became(Pod::is_told).is_some() => {
                 (&change.place, &change.uid)
@@ -30,7 +30,7 @@ impl Rule for Physical {
             }
             _ => return,
         };
-        let record = world.who(uid).and_then(Who::record);
+        let record = world.candidate(uid).and_then(Candidate::record);
         // Token 0 means that a Disabled limit let the pod through uncounted. What is taken for a rate holds nothing.
         let counted = |lease: &&RecordedLease| lease.token != 0 && !lease.rate;
         let leases = record.into_iter().flat_map(|record| &record.leases);
@@ -42,7 +42,7 @@ impl Rule for Physical {
     }
 }
 
-fn excess(world: &World, uid: &str, lease: &RecordedLease) -> Option<String> {
+fn excess(world: &ClusterState, uid: &str, lease: &RecordedLease) -> Option<String> {
     let incarnation = world.incarnation(&lease.limit, &lease.limit_uid);
     let limit = world
         .limit(&lease.limit)
@@ -85,10 +85,14 @@ fn excess(world: &World, uid: &str, lease: &RecordedLease) -> Option<String> {
 }
 
 /// The pods that exist and may run, and the claims that hold, with a record that names this place and counts there.
-pub(crate) fn running(world: &World, place: &ObjectRef, limit: &Limit) -> Vec<(String, Amount)> {
+pub(crate) fn running(
+    world: &ClusterState,
+    place: &ObjectRef,
+    limit: &Limit,
+) -> Vec<(String, Amount)> {
     let settled = world.places.get(place).map(|it| &it.settled);
     world
-        .everybody()
+        .candidates()
         .filter(|(uid, holder)| {
             holder.may_work(limit)
                 && !world.excused.contains(*uid)
@@ -98,7 +102,7 @@ pub(crate) fn running(world: &World, place: &ObjectRef, limit: &Limit) -> Vec<(S
             let lease = holder.record()?.lease_on(place).filter(|it| !it.rate)?;
             // A pod that a Disabled limit let through does not count until a recount has counted it. And a new limit does
             // not count a pod whose phase is terminal.
-            let terminal = matches!(holder, Who::Pod(pod) if pod.last.is_terminal());
+            let terminal = matches!(holder, Candidate::Pod(pod) if pod.last.is_terminal());
             let counts = lease.token != 0 && !terminal || limit.status.entry(uid).is_some();
             counts.then(|| (holder.name().to_owned(), lease.amount))
         })

@@ -15,8 +15,8 @@ use crate::limit::{Decay, Level, Limit};
 use crate::request::Entry;
 use crate::version::ObjectRef;
 use crate::violation::Invariant;
-use crate::who::Who;
-use crate::world::World;
+use crate::who::Candidate;
+use crate::world::ClusterState;
 
 /// Parts of one slot: the smallest unit that is counted here.
 const SLOT: i128 = 1_000_000;
@@ -51,7 +51,7 @@ impl Bucket {
     }
 
     /// The most that can have come back since this time, in parts of slots.
-    fn back(&self, world: &World, since: i64) -> i128 {
+    fn back(&self, world: &ClusterState, since: i64) -> i128 {
         let Some(decay) = self.fastest else { return 0 };
         let shown_ms = world.shown_at_most(world.longest_ms(since, self.at).into());
         let parts = i128::from(decay.slots).saturating_mul(SLOT);
@@ -59,7 +59,7 @@ impl Bucket {
         parts.saturating_mul(shown_ms) / period_ms + 1
     }
 
-    fn drain(&mut self, world: &World) {
+    fn drain(&mut self, world: &ClusterState) {
         let since = self.at;
         self.at = world.now.max(since);
         self.parts = self.parts.saturating_sub(self.back(world, since)).max(0);
@@ -67,7 +67,7 @@ impl Bucket {
 
     /// Adds slots that were used. A controller may have counted them as early as `since`, so if the bucket is empty, some
     /// of them may have come back since then.
-    fn pour(&mut self, world: &World, slots: i64, since: i64) {
+    fn pour(&mut self, world: &ClusterState, slots: i64, since: i64) {
         let more = i128::from(slots).saturating_mul(SLOT);
         let gone = if self.parts == 0 {
             self.back(world, since)
@@ -98,7 +98,7 @@ fn rest(limit: &Limit) -> Option<Decay> {
 }
 
 impl Rule for Rate {
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };
@@ -118,7 +118,7 @@ impl Rule for Rate {
             let mut faults = Vec::new();
             faults.extend(risen(world, old, new));
             faults.extend(misplaced(world, change, old, new));
-            faults.extend(bucket.judge(world, old, new));
+            faults.extend(bucket.check(world, old, new));
             for fault in faults {
                 report.add(Invariant::Rate, &change.place, fault);
             }
@@ -129,9 +129,9 @@ impl Rule for Rate {
 
 impl Bucket {
     /// What is wrong with the grants of this write, given what was used before.
-    fn judge(&mut self, world: &World, old: &Limit, new: &Limit) -> Option<String> {
+    fn check(&mut self, world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
         let told_at = |entry: &Entry| {
-            let who = world.who(&entry.uid)?;
+            let who = world.candidate(&entry.uid)?;
             let is_of_it = who.record()?.attempt == entry.attempt;
             let is_judged = is_of_it && !world.excused.contains(&entry.uid);
             who.told_at().filter(|_| is_judged)
@@ -145,7 +145,7 @@ impl Bucket {
         self.written = world.now;
         self.fastest = rest(new);
         let untold = |entry: &Entry| {
-            let who = world.who(&entry.uid);
+            let who = world.candidate(&entry.uid);
             old.status.entry(&entry.uid).is_none() && who.is_some_and(|who| !who.is_told())
         };
         let grants = new.status.entries().any(untold);
@@ -173,9 +173,9 @@ fn given_back<'a>(old: &'a Limit, new: &'a Limit) -> impl Iterator<Item = (&'a E
 }
 
 /// Reports a level that rises by more than what was used.
-fn risen(world: &World, old: &Limit, new: &Limit) -> Option<String> {
+fn risen(world: &ClusterState, old: &Limit, new: &Limit) -> Option<String> {
     let never_told = |entry: &Entry| {
-        let who = world.who(&entry.uid);
+        let who = world.candidate(&entry.uid);
         // If the holder is gone, a controller that never saw it has to assume that it was granted its slots.
         let who = who.filter(|who| !who.is_gone());
         who.is_some_and(|who| !who.is_told() && who.attempt() > Some(entry.attempt))
@@ -206,7 +206,12 @@ fn risen(world: &World, old: &Limit, new: &Limit) -> Option<String> {
 }
 
 /// Reports an entry for a rate on a limit without `decay`, or a second entry for what a holder has already taken.
-fn misplaced(world: &World, change: &LimitChange, old: &Limit, new: &Limit) -> Option<String> {
+fn misplaced(
+    world: &ClusterState,
+    change: &LimitChange,
+    old: &Limit,
+    new: &Limit,
+) -> Option<String> {
     let come = |entry: &&Entry| entry.rate && old.status.entry(&entry.uid).is_none();
     let taken = new.status.entries().find(come)?;
     if new.decay.is_none() {
@@ -215,7 +220,7 @@ fn misplaced(world: &World, change: &LimitChange, old: &Limit, new: &Limit) -> O
             "{holder} takes for a rate, and nothing of it comes back"
         ));
     }
-    let record = world.who(&taken.uid).and_then(Who::record)?;
+    let record = world.candidate(&taken.uid).and_then(Candidate::record)?;
     let again = record
         .lease_on(&change.place)
         .is_some_and(|lease| lease.rate && lease.token == taken.token);

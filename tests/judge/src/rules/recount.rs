@@ -5,13 +5,13 @@ use crate::change::{Change, HolderChange, LimitChange};
 use crate::checker::Report;
 use crate::pod::Pod;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges each version by the one before.
 pub(super) struct Recount;
 
 impl Rule for Recount {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         match change {
             Change::Pod(change) => attempt_never_goes_back(change, report),
             Change::Limit(change) => no_grant_before_the_recount(change, report),

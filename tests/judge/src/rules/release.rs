@@ -14,8 +14,8 @@ use crate::limit::{Limit, Mode};
 use crate::request::Entry;
 use crate::scope::Scope;
 use crate::violation::Invariant;
-use crate::who::Who;
-use crate::world::World;
+use crate::who::Candidate;
+use crate::world::ClusterState;
 
 /// Judges each status against the one before.
 pub(super) struct Release {
@@ -32,7 +32,7 @@ impl Release {
     /// What is wrong with the removal of an entry.
     fn loss(
         &self,
-        world: &World,
+        world: &ClusterState,
         change: &LimitChange,
         new: &Limit,
         entry: &Entry,
@@ -99,7 +99,7 @@ impl Release {
 }
 
 impl Rule for Release {
-    fn judge(&mut self, world: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };
@@ -125,17 +125,17 @@ impl Rule for Release {
 
 /// What is wrong with a change of an entry. An entry that now agrees with the holder's record was corrected.
 fn distortion(
-    world: &World,
+    world: &ClusterState,
     change: &LimitChange,
     limit: &Limit,
     before: &Entry,
     after: &Entry,
 ) -> Option<String> {
-    let works = |holder: &Who<'_>| holder.is_told() && holder.may_work(limit);
-    let holder = world.who(&before.uid).filter(works)?;
+    let works = |holder: &Candidate<'_>| holder.is_told() && holder.may_work(limit);
+    let holder = world.candidate(&before.uid).filter(works)?;
     let lease = holder.record()?.lease_on(&change.place)?;
     // A program may give back a part of its claim. The lease follows, and may be one step behind.
-    let shrinks = matches!(holder, Who::Claim(_))
+    let shrinks = matches!(holder, Candidate::Claim(_))
         && (lease.amount.slots()..before.amount.slots()).contains(&after.amount.slots());
     let agrees = (lease.amount == after.amount || shrinks)
         && Some(after.attempt) == holder.attempt()
@@ -150,10 +150,10 @@ fn distortion(
 }
 
 /// Live holders that an incarnation does not count, although its recount is over.
-fn forgotten(world: &World, change: &LimitChange, limit: &Limit) -> Vec<String> {
+fn forgotten(world: &ClusterState, change: &LimitChange, limit: &Limit) -> Vec<String> {
     let settled = world.places.get(&change.place).map(|it| &it.settled);
-    let lives = |uid: &String, holder: Who<'_>| {
-        let terminal = matches!(holder, Who::Pod(pod) if pod.last.is_terminal());
+    let lives = |uid: &String, holder: Candidate<'_>| {
+        let terminal = matches!(holder, Candidate::Pod(pod) if pod.last.is_terminal());
         let recorded = holder.record().and_then(|it| it.lease_on(&change.place));
         holder.may_work(limit)
             && !world.excused.contains(uid)
@@ -164,7 +164,7 @@ fn forgotten(world: &World, change: &LimitChange, limit: &Limit) -> Vec<String> 
             && !was_released(world, &change.place, limit, uid)
     };
     world
-        .everybody()
+        .candidates()
         .filter(|(uid, holder)| lives(uid, *holder) && limit.status.entry(uid).is_none())
         .map(|(uid, holder)| {
             let (word, name) = (holder.word(), holder.name());

@@ -6,13 +6,13 @@ use super::Rule;
 use crate::change::{Change, LimitChange};
 use crate::checker::Report;
 use crate::violation::Invariant;
-use crate::world::World;
+use crate::world::ClusterState;
 
 /// Judges the tokens that a write issues. The tokens of one write may be in any order, but each is new.
 pub(super) struct Token;
 
 impl Rule for Token {
-    fn judge(&mut self, _: &World, change: &Change, report: &mut Report<'_>) {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
         let Change::Limit(change) = change else {
             return;
         };

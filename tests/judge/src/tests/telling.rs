@@ -12,7 +12,7 @@ fn script() -> Script {
 
 #[track_caller]
 fn tells(script: &Script, parts: &[&str]) {
-    let story = script.history().story("gpu");
+    let story = script.history().transcript("gpu");
     for part in parts {
         assert!(story.contains(part), "{part:?} is not in\n{story}");
     }
@@ -37,7 +37,7 @@ fn a_story_tells_of_a_limit_and_its_pods() {
 
 #[test]
 fn a_story_of_an_unknown_name_says_so() {
-    let story = script().history().story("nobody");
+    let story = script().history().transcript("nobody");
     assert!(story.contains("nothing of this history"), "{story}");
 }
 

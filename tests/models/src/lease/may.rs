@@ -84,7 +84,7 @@ impl Renewal {
         }
     }
 
-    pub(super) fn people_actions(&self, state: &State, actions: &mut Vec<Action>) {
+    pub(super) fn user_actions(&self, state: &State, actions: &mut Vec<Action>) {
         if self.has(Also::Force) && state.claim.phase == Phase::Granted {
             actions.push(Action::Force);
         }

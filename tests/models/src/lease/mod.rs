@@ -371,7 +371,7 @@ impl Model for Renewal {
         self.guard_actions(state, actions);
         self.wire_actions(state, actions);
         if !state.passed_on {
-            self.people_actions(state, actions);
+            self.user_actions(state, actions);
             self.controller_actions(state, actions);
         }
     }

@@ -102,7 +102,7 @@ impl Pods {
         }
     }
 
-    pub(super) fn people_actions(&self, state: &State, actions: &mut Vec<Action>) {
+    pub(super) fn user_actions(&self, state: &State, actions: &mut Vec<Action>) {
         for (request, pod) in state.pods.iter().enumerate() {
             match pod.phase {
                 Phase::Absent => actions.push(Action::Create(request)),

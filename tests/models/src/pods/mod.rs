@@ -311,7 +311,7 @@ impl Model for Pods {
             let leases = status.leases.iter().filter(ended);
             actions.extend(leases.map(|lease| Action::Release(limit, lease)));
         }
-        self.people_actions(state, actions);
+        self.user_actions(state, actions);
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {

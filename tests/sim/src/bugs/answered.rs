@@ -8,13 +8,19 @@ use sluice::controller::transport::{Address, Failure, Kind, Object};
 use sluice::ledger::{Attempt, ClaimPhase, LimitObject, Mode, Parsed, RequestView, Version};
 
 use super::Bug;
-use super::lie::{HONEST, Lie, request, untested};
+use super::lie::{IDENTITY, Mutation, request, untested};
 use super::memory::{Lost, Memory};
 use crate::server::{ATTEMPT, Call, Reply};
 
 const fn answers(name: &'static str, answers: fn(&Call, &Memory) -> Option<Reply>) -> Bug {
-    let lie = Lie { answers, ..HONEST };
-    Bug { name, lie }
+    let lie = Mutation {
+        answers,
+        ..IDENTITY
+    };
+    Bug {
+        name,
+        mutation: lie,
+    }
 }
 
 /// The version after this one.
@@ -93,7 +99,7 @@ pub(super) const BUGS: &[Bug] = &[
     // Writes that are taken for applied.
     Bug {
         name: "UnknownIsApplied",
-        lie: Lie {
+        mutation: Mutation {
             hears: |call, answer, memory| {
                 if let (Call::Status(_), Err(Failure::Unknown(_))) = (call, &*answer)
                     && let Some(reply) = acknowledged(call, memory)
@@ -101,7 +107,7 @@ pub(super) const BUGS: &[Bug] = &[
                     *answer = Ok(reply);
                 }
             },
-            ..HONEST
+            ..IDENTITY
         },
     },
     answers("RollbackWithoutAbort", |call, memory| {
@@ -110,7 +116,7 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     Bug {
         name: "TimeoutWithoutAbort",
-        lie: Lie {
+        mutation: Mutation {
             answers: |call, memory| {
                 let gives_up = call.sets(ATTEMPT)? == names::TIMED_OUT;
                 acknowledged(call, memory).filter(|_| gives_up)
@@ -120,7 +126,7 @@ pub(super) const BUGS: &[Bug] = &[
                     untested(call, &[ATTEMPT]);
                 }
             },
-            ..HONEST
+            ..IDENTITY
         },
     },
     answers("FreedBeforeRevoke", |call, memory| {
@@ -157,7 +163,7 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     Bug {
         name: "SameNameIsSame",
-        lie: Lie {
+        mutation: Mutation {
             hears: |call, answer, memory| {
                 if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, answer)
                     && let Some(first) = memory.first(at)
@@ -165,12 +171,12 @@ pub(super) const BUGS: &[Bug] = &[
                     request(object, |view| view.uid = first.clone());
                 }
             },
-            ..HONEST
+            ..IDENTITY
         },
     },
     Bug {
         name: "RestoredPodsDisbelieved",
-        lie: Lie {
+        mutation: Mutation {
             hears: |call, answer, memory| {
                 if let (Call::Get(at), Ok(Reply::Found(Some(object)))) = (call, answer)
                     && let Some(known) = memory.request(at)
@@ -182,7 +188,7 @@ pub(super) const BUGS: &[Bug] = &[
                     });
                 }
             },
-            ..HONEST
+            ..IDENTITY
         },
     },
 ];

@@ -4,11 +4,11 @@
 //! [`World::has_bug`](crate::world::World::has_bug).
 
 use super::Bug;
-use super::lie::HONEST;
+use super::lie::IDENTITY;
 
 const fn habit(name: &'static str) -> Bug {
-    let lie = HONEST;
-    Bug { name, lie }
+    let mutation = IDENTITY;
+    Bug { name, mutation }
 }
 
 /// A claim that exists with the session of a process counts as its own.

@@ -20,7 +20,7 @@ use crate::server::{Call, Reply};
 use crate::transport::{Answer, Way};
 
 /// A transport that lies, if there is a bug.
-pub struct Liar<W> {
+pub struct FaultyTransport<W> {
     way: W,
     bug: Option<&'static Bug>,
     memory: Arc<Mutex<Memory>>,
@@ -40,7 +40,7 @@ fn lock(memory: &Mutex<Memory>) -> MutexGuard<'_, Memory> {
     memory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl<W: Way> Liar<W> {
+impl<W: Way> FaultyTransport<W> {
     /// Wraps `way` with this bug, or with none.
     pub fn new(way: W, bug: Option<&'static Bug>) -> Self {
         let memory = Arc::default();
@@ -82,9 +82,9 @@ impl<W: Way> Liar<W> {
     }
 }
 
-impl<W: Way> Way for Liar<W> {
+impl<W: Way> Way for FaultyTransport<W> {
     async fn ask(&self, mut call: Call) -> Answer {
-        let Some(Bug { lie, .. }) = self.bug else {
+        let Some(Bug { mutation: lie, .. }) = self.bug else {
             return self.way.ask(call).await;
         };
         let made_up = {
@@ -111,7 +111,7 @@ impl<W: Way> Way for Liar<W> {
 
     fn watch(&self, kind: Kind, scope: Option<Name>) -> BoxStream<'static, Watched> {
         let events = self.way.watch(kind, scope.clone());
-        let Some(Bug { lie, .. }) = self.bug else {
+        let Some(Bug { mutation: lie, .. }) = self.bug else {
             return events;
         };
         let memory = Arc::clone(&self.memory);
@@ -134,6 +134,6 @@ impl<W: Way> Way for Liar<W> {
 
     fn server_micros(&self) -> u64 {
         let micros = self.way.server_micros();
-        self.bug.map_or(micros, |bug| (bug.lie.clock)(micros))
+        self.bug.map_or(micros, |bug| (bug.mutation.clock)(micros))
     }
 }

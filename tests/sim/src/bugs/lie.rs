@@ -10,7 +10,7 @@ use crate::server::{Call, Reply};
 use crate::transport::Answer;
 
 /// What a bug alters between a controller and the server. [`HONEST`] alters nothing.
-pub(super) struct Lie {
+pub(super) struct Mutation {
     /// Alters an object that the controller sees in an answer or a watch.
     pub(super) shows: fn(&mut Object, &Memory),
     /// Alters a call on its way out.
@@ -37,7 +37,7 @@ pub(super) enum Delivery {
 }
 
 /// Alters nothing.
-pub(super) const HONEST: Lie = Lie {
+pub(super) const IDENTITY: Mutation = Mutation {
     shows: |_, _| {},
     sends: |_, _| {},
     answers: |_, _| None,

@@ -20,14 +20,14 @@ mod memory;
 mod sent;
 mod shown;
 
-pub use self::liar::Liar;
-use self::lie::Lie;
+pub use self::liar::FaultyTransport;
+use self::lie::Mutation;
 
 /// A seeded bug.
 pub struct Bug {
     /// Its name in `tests/sim/bugs.txt`.
     pub name: &'static str,
-    lie: Lie,
+    mutation: Mutation,
 }
 
 impl std::fmt::Debug for Bug {

@@ -4,7 +4,7 @@
 use sluice::ledger::{Amount, Lease, Level, LimitState, Token};
 
 use super::Bug;
-use super::lie::{Delivery, HONEST, Lie, untested, written};
+use super::lie::{Delivery, IDENTITY, Mutation, untested, written};
 use super::memory::Memory;
 use crate::server::{ATTEMPT, Call};
 
@@ -17,8 +17,11 @@ const REQUEST: [&str; 4] = [
 ];
 
 const fn sends(name: &'static str, sends: fn(&mut Call, &Memory)) -> Bug {
-    let lie = Lie { sends, ..HONEST };
-    Bug { name, lie }
+    let lie = Mutation { sends, ..IDENTITY };
+    Bug {
+        name,
+        mutation: lie,
+    }
 }
 
 /// Whether this status ends the recount of a new limit.
@@ -140,16 +143,16 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     Bug {
         name: "OpenGateBeforeDurable",
-        lie: Lie {
+        mutation: Mutation {
             delivery: Delivery::Unawaited,
-            ..HONEST
+            ..IDENTITY
         },
     },
     Bug {
         name: "RetryOnFreshVersion",
-        lie: Lie {
+        mutation: Mutation {
             delivery: Delivery::Insistent,
-            ..HONEST
+            ..IDENTITY
         },
     },
 ];

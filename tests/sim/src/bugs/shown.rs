@@ -3,12 +3,12 @@
 
 use sluice::controller::transport::Object;
 use sluice::ledger::{
-    Admits, Amount, Ask, ClaimPhase, Containers, Decay, Mode, Order, PodPhase, Progress,
-    ReleasePolicy, Sharing, Span, Terms,
+    Admits, Amount, Ask, ClaimPhase, Containers, Decay, LeaseTerms, Mode, Order, PodPhase,
+    Progress, ReleasePolicy, Sharing, Span,
 };
 
 use super::Bug;
-use super::lie::{HONEST, Lie, claim, request, spec, status, untested, written};
+use super::lie::{IDENTITY, Mutation, claim, request, spec, status, untested, written};
 
 /// Longer than any run lasts.
 const NEVER: Span = Span::seconds(1_000_000_000);
@@ -20,8 +20,11 @@ const PROVEN: Progress = Progress {
 };
 
 const fn sees(name: &'static str, shows: fn(&mut Object, &super::memory::Memory)) -> Bug {
-    let lie = Lie { shows, ..HONEST };
-    Bug { name, lie }
+    let lie = Mutation { shows, ..IDENTITY };
+    Bug {
+        name,
+        mutation: lie,
+    }
 }
 
 /// All bugs of this file.
@@ -116,7 +119,7 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     Bug {
         name: "OpenWithoutMark",
-        lie: Lie {
+        mutation: Mutation {
             shows: |object, _| {
                 let Object::Limit(limit) = &*object else {
                     return;
@@ -135,7 +138,7 @@ pub(super) const BUGS: &[Bug] = &[
                     }
                 });
             },
-            ..HONEST
+            ..IDENTITY
         },
     },
     // Of pods.
@@ -199,7 +202,7 @@ pub(super) const BUGS: &[Bug] = &[
         claim(object, |claim| {
             if vanished || claim.phase == ClaimPhase::Revoked {
                 let (lease, lock_delay) = (Span(0), Span(0));
-                claim.terms = Some(Terms { lease, lock_delay });
+                claim.terms = Some(LeaseTerms { lease, lock_delay });
             }
         });
         status(object, |status| {
@@ -238,18 +241,18 @@ pub(super) const BUGS: &[Bug] = &[
     }),
     Bug {
         name: "RenewalUnseen",
-        lie: Lie {
+        mutation: Mutation {
             shows: |object, _| claim(object, |claim| claim.seq = 0),
             sends: |call, _| untested(call, &["/spec/renew/seq"]),
-            ..HONEST
+            ..IDENTITY
         },
     },
     // Of the server's clock.
     Bug {
         name: "TokenIgnoresClock",
-        lie: Lie {
+        mutation: Mutation {
             clock: |_| 0,
-            ..HONEST
+            ..IDENTITY
         },
     },
 ];

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use sluice::ledger::{LimitObject, Name, Uid};
-use sluice_judge::{Assumptions, Invariant, Judge, Kind, ObjectRef, Scope, Write};
+use sluice_judge::{Assumptions, HistoryChecker, Invariant, Kind, ObjectRef, Scope, Write};
 
-use self::limits::place as limit_place;
+use self::limits::object_ref as limit_place;
 use super::Violation;
 use crate::server::{Change, Entry, Pod, Server, Writer, pod};
 
@@ -23,7 +23,7 @@ const CLOCKS_DIFFER_PERCENT: i64 = 6;
 /// The judge, and what it has to know that is not in the log.
 #[derive(Debug)]
 pub(super) struct Invariants {
-    judge: Judge,
+    checker: HistoryChecker,
     revision: i64,
     nodes: BTreeMap<Name, bool>,
     /// The server's clock at the last restore, in microseconds. Tokens up to this value may have been given before the
@@ -40,7 +40,7 @@ impl Default for Invariants {
             .clocks_differ(CLOCKS_DIFFER_PERCENT)
             .exact_times();
         Self {
-            judge: Judge::new(&Scope::Everything, assumptions),
+            checker: HistoryChecker::new(&Scope::Everything, assumptions),
             revision: 0,
             nodes: BTreeMap::new(),
             restored_at: 0,
@@ -51,7 +51,7 @@ impl Default for Invariants {
 
 impl Invariants {
     pub(super) fn excuse(&mut self, uid: &Uid) {
-        self.judge.excuse(uid.as_str());
+        self.checker.excuse(uid.as_str());
     }
 
     pub(super) fn doubt_tokens(&mut self, until: u64) {
@@ -95,12 +95,12 @@ impl Invariants {
             Change::Namespace(_) | Change::Lease(_) => return Ok(()),
             Change::Restored => {
                 self.restored_at = server.clock().0;
-                self.judge.restore(objects(server), at_ms);
+                self.checker.restore(objects(server), at_ms);
                 return Ok(());
             }
         };
         let revision = self.next_revision();
-        let found = self.judge.write(revision, place, write, at_ms);
+        let found = self.checker.write(revision, place, write, at_ms);
         if entry.by == Writer::Person {
             return Ok(());
         }
@@ -139,12 +139,12 @@ impl Invariants {
         {
             let revision = self.next_revision();
             let gone = Write::Node(false);
-            self.judge.write(revision, node_place(name), gone, at_ms);
+            self.checker.write(revision, node_place(name), gone, at_ms);
         }
         for (name, is_off) in server.nodes() {
             let revision = self.next_revision();
             let node = Write::Node(!is_off);
-            self.judge.write(revision, node_place(name), node, at_ms);
+            self.checker.write(revision, node_place(name), node, at_ms);
         }
     }
 }

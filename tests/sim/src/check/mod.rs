@@ -105,7 +105,7 @@ impl Checker {
     }
 
     /// Judges all new entries of the log.
-    pub fn judge(&mut self, truth: Truth<'_>, counts: &mut Counts) -> Result<(), Violation> {
+    pub fn check(&mut self, truth: Truth<'_>, counts: &mut Counts) -> Result<(), Violation> {
         let server = truth.server;
         while let Some(refusal) = server.refusals.get(self.refusals_read) {
             self.refusals_read = self.refusals_read.saturating_add(1);

@@ -285,7 +285,7 @@ impl Server {
     }
 
     /// The last entries of the log that concern any of these names, a line each.
-    pub fn story(&self, most: usize, about: &[String]) -> String {
+    pub fn transcript(&self, most: usize, about: &[String]) -> String {
         let lines: Vec<String> = self
             .log
             .iter()

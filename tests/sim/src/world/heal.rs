@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 
 use sluice::api::names;
 use sluice::ledger::{
-    Admits, Amount, Ask, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ReleasePolicy,
-    Uid, Wants,
+    Admits, Amount, Ask, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ParsedRequest,
+    ReleasePolicy, Uid,
 };
 use sluice_core::testing::server::entries;
 
 use super::owners::furniture;
-use super::seat::Seat;
+use super::seat::Replica;
 use super::{SECOND, World, nodes};
 use crate::check::Violation;
 
@@ -29,7 +29,7 @@ impl World {
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
         self.calm = true;
         self.put_right();
-        while !self.troubles_have_begun() {
+        while !self.persistent_faults_started() {
             self.pass(SECOND)?;
         }
         self.until(
@@ -42,7 +42,7 @@ impl World {
         if self.plan.nemesis_every_ms > 0 {
             self.probe()?;
         }
-        self.end_troubles();
+        self.end_persistent_faults();
         self.until("tenants in trouble are served after it", |world| {
             world.waiting()
         })?;
@@ -105,8 +105,8 @@ impl World {
 
     /// Events that wait for the end of a freeze or a partition happen now.
     fn end_pauses(&mut self) {
-        let ends = |seat: &Seat| [seat.frozen_until, seat.cut_until];
-        let ends: BTreeSet<u64> = self.seats.iter().flat_map(ends).collect();
+        let ends = |replica: &Replica| [replica.frozen_until, replica.cut_until];
+        let ends: BTreeSet<u64> = self.replicas.iter().flat_map(ends).collect();
         let now = self.now;
         let queue = std::mem::take(&mut self.queue).into_iter();
         let queue = queue.map(|((at, order), what)| {
@@ -123,10 +123,10 @@ impl World {
             self.server.set_node(&nodes::node_name(number), false);
         }
         self.end_pauses();
-        for seat in &mut self.seats {
-            seat.frozen_until = 0;
-            seat.cut_until = 0;
-            for watch in &mut seat.watches {
+        for replica in &mut self.replicas {
+            replica.frozen_until = 0;
+            replica.cut_until = 0;
+            for watch in &mut replica.watches {
                 watch.silent_until = 0;
                 watch.skips_next = false;
             }
@@ -162,7 +162,7 @@ impl World {
         self.server
             .pods()
             .filter(|seen| !seen.pod.phase.is_terminal() && self.can_be_granted(&seen.pod.uid))
-            .filter(|seen| !self.is_troubled(&seen.pod.namespace))
+            .filter(|seen| !self.has_persistent_fault(&seen.pod.namespace))
             .map(|seen| {
                 let pod = &seen.pod;
                 format!(
@@ -196,7 +196,7 @@ impl World {
     /// Whether all limits and locks of a request exist, serve the namespace and are large enough.
     pub(super) fn demand_is_there(
         &self,
-        wants: &Wants,
+        wants: &ParsedRequest,
         namespace: &Name,
         worker: Option<&str>,
         is_for_rate: bool,

@@ -45,9 +45,9 @@ use self::network::{Travelling, Visitor};
 use self::nodes::Nodes;
 use self::plan::Plan;
 use self::processes::{Holder, Processes};
-use self::seat::Seat;
+use self::seat::Replica;
 use self::tenant::Tenant;
-use self::trouble::Trouble;
+use self::trouble::PersistentFault;
 pub use self::watches::shown;
 use crate::check::{Checker, Truth, Violation};
 use crate::dice::Dice;
@@ -85,7 +85,7 @@ enum What {
     /// Something goes wrong.
     Nemesis,
     /// The pods of a tenant come, or its trouble begins.
-    Tenant(Trouble),
+    Tenant(PersistentFault),
     /// The `Date` of answers becomes wrong, or right again.
     Date,
     /// The garbage collector deletes what has no owner.
@@ -125,7 +125,7 @@ pub struct World {
     /// What will happen, by its time and by the order in which it was scheduled.
     queue: BTreeMap<(u64, u64), What>,
     order: u64,
-    seats: Vec<Seat>,
+    replicas: Vec<Replica>,
     travelling: BTreeMap<u64, Travelling>,
     calls: u64,
     /// How many processes with claims were ever started.
@@ -189,7 +189,7 @@ impl World {
         fastrand::seed(world.plan.seed);
         world.furnish();
         for place in 0..world.plan.controllers {
-            world.seats.push(Seat::default());
+            world.replicas.push(Replica::default());
             let at = world.dice.roll(SECOND);
             world.schedule(at, What::Start(place));
         }
@@ -199,7 +199,7 @@ impl World {
         if world.plan.nemesis_every_ms > 0 {
             world.schedule(2 * SECOND, What::Nemesis);
         }
-        world.begin_troubles();
+        world.start_persistent_faults();
         world
     }
 
@@ -234,7 +234,7 @@ impl World {
             processes: &self.processes,
         };
         loop {
-            let judged = self.checker.judge(truth, &mut self.outcome.counts);
+            let judged = self.checker.check(truth, &mut self.outcome.counts);
             if !self.passes_over(judged)? {
                 break;
             }
@@ -264,7 +264,7 @@ impl World {
             What::Holder(number) => self.tend_holder(number),
             What::News(number, news) => self.holder_sees(number, news),
             What::Copy(saved, at) => self.wake_copy(*saved, at),
-            What::People => self.people_act(),
+            What::People => self.users_act(),
             What::Nodes => self.nodes_act(),
             What::Nemesis => self.nemesis_acts(),
             What::Tenant(trouble) => self.tenant_acts(trouble),

@@ -14,7 +14,7 @@ impl World {
             return;
         }
         self.note(8, 0);
-        let place = self.dice.index(self.seats.len());
+        let place = self.dice.index(self.replicas.len());
         match self.dice.roll(22) {
             0..=2 => self.strike_crash(place),
             3 | 4 => self.strike_freeze(place),
@@ -46,7 +46,7 @@ impl World {
     }
 
     fn strike_crash(&mut self, place: usize) {
-        if self.seats[place].process.is_some() {
+        if self.replicas[place].process.is_some() {
             let pause = self.dice.between(0, 20 * SECOND);
             self.fault("crash", || {
                 format!("controller {place}, back after {pause} us")
@@ -56,7 +56,7 @@ impl World {
     }
 
     fn strike_stop(&mut self, place: usize) {
-        let Some(process) = &self.seats[place].process else {
+        let Some(process) = &self.replicas[place].process else {
             return;
         };
         process.tell_to_stop();
@@ -69,16 +69,16 @@ impl World {
     fn strike_freeze(&mut self, place: usize) {
         let lasts = self.dice.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let seat = &mut self.seats[place];
-        seat.frozen_until = seat.frozen_until.max(until);
+        let replica = &mut self.replicas[place];
+        replica.frozen_until = replica.frozen_until.max(until);
         self.fault("freeze", || format!("controller {place} for {lasts} us"));
     }
 
     fn strike_cut(&mut self, place: usize) {
         let lasts = self.dice.between(SECOND, 90 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let seat = &mut self.seats[place];
-        seat.cut_until = seat.cut_until.max(until);
+        let replica = &mut self.replicas[place];
+        replica.cut_until = replica.cut_until.max(until);
         self.fault("partition", || format!("controller {place} for {lasts} us"));
     }
 
@@ -95,9 +95,9 @@ impl World {
         let lasts = self.dice.between(SECOND, 300 * SECOND);
         let until = self.now.saturating_add(lasts);
         self.checker.doubt_tokens(until.saturating_add(TIME_AGREED));
-        let seat = &mut self.seats[place];
-        seat.frozen_until = seat.frozen_until.max(until);
-        seat.suspended_us = seat.suspended_us.saturating_add(lasts);
+        let replica = &mut self.replicas[place];
+        replica.frozen_until = replica.frozen_until.max(until);
+        replica.suspended_us = replica.suspended_us.saturating_add(lasts);
         self.fault("clock: stands still in suspension", || {
             format!("controller {place} for {lasts} us")
         });
@@ -105,7 +105,7 @@ impl World {
 
     /// The watches of a controller break, and begin anew with lists.
     pub(crate) fn strike_watches(&mut self, place: usize) {
-        for watch in &mut self.seats[place].watches {
+        for watch in &mut self.replicas[place].watches {
             watch.break_off();
         }
         self.fault("watch: compacted, lists anew", || {
@@ -116,7 +116,7 @@ impl World {
     fn strike_silence(&mut self, place: usize) {
         let lasts = self.dice.between(SECOND, 60 * SECOND);
         let until = self.now.saturating_add(lasts);
-        let watches = &mut self.seats[place].watches;
+        let watches = &mut self.replicas[place].watches;
         let index = self.dice.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.silent_until = until;
@@ -127,7 +127,7 @@ impl World {
     }
 
     fn strike_skip(&mut self, place: usize) {
-        let watches = &mut self.seats[place].watches;
+        let watches = &mut self.replicas[place].watches;
         let index = self.dice.index(watches.len());
         if let Some(watch) = watches.get_mut(index) {
             watch.skips_next = true;
@@ -222,8 +222,8 @@ impl World {
         for uid in unknown {
             self.nodes.end(&uid);
         }
-        for seat in &mut self.seats {
-            for watch in &mut seat.watches {
+        for replica in &mut self.replicas {
+            for watch in &mut replica.watches {
                 watch.break_off();
             }
         }

@@ -274,8 +274,8 @@ impl World {
     fn pauses(&self, sender: Sender) -> (u64, u64) {
         match sender {
             Sender::Controller(place, life) if self.is_alive(place, life) => {
-                let seat = &self.seats[place];
-                (seat.cut_until, seat.frozen_until)
+                let replica = &self.replicas[place];
+                (replica.cut_until, replica.frozen_until)
             }
             Sender::Controller(..) => (0, 0),
             Sender::Holder(number) => {

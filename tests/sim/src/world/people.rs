@@ -9,7 +9,7 @@ use sluice::api::names;
 use sluice::ledger::Uid;
 
 use super::owners::furniture;
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use super::{What, World, abroad, home, nodes};
 use crate::server::{Course, Phase, Pod};
 
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    pub(super) fn people_act(&mut self) {
+    pub(super) fn users_act(&mut self) {
         if self.calm || self.plan.people_every_ms == 0 {
             return;
         }
@@ -109,7 +109,7 @@ impl World {
 
     /// What will happen to a new pod on its node.
     fn some_course(&mut self) -> Course {
-        if !self.plan.has(Trouble::Kubelets) {
+        if !self.plan.has(PersistentFault::Kubelets) {
             return Course::Plain;
         }
         let courses = [

@@ -1,6 +1,6 @@
 //! Simulation parameters derived from the seed: cluster setup and fault intensity.
 
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use crate::bugs::Bug;
 use crate::dice::Dice;
 use crate::server::{Rules, Setup};
@@ -31,7 +31,7 @@ pub struct Plan {
     /// The longest time that a watch lags without a fault, in microseconds.
     pub lag_max_us: u64,
     /// Troubles, which go on when the faults have stopped.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<PersistentFault>,
     /// Violations of rules whose names contain one of these are ignored, to see what else is wrong.
     pub ignored: Vec<String>,
     /// The bug of the controllers, if they have one.
@@ -68,7 +68,7 @@ impl Plan {
             people_every_ms: dice.one_of(&[150, 500, 1_500]),
             latency_max_us: dice.one_of(&[3_000, 20_000, 200_000]),
             lag_max_us: dice.one_of(&[2_000, 50_000, 2_000_000]),
-            troubles: Trouble::of(seed),
+            troubles: PersistentFault::of(seed),
             ignored: Vec::new(),
             bug: None,
         }
@@ -80,7 +80,7 @@ impl Plan {
     }
 
     /// Whether the plan has this trouble.
-    pub fn has(&self, trouble: Trouble) -> bool {
+    pub fn has(&self, trouble: PersistentFault) -> bool {
         self.troubles.contains(&trouble)
     }
 

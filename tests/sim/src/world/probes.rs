@@ -8,7 +8,7 @@ use sluice::ledger::Uid;
 use sluice_core::testing::server::limit;
 
 use super::owners::plain;
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use super::{SECOND, World, home};
 use crate::check::Violation;
 
@@ -36,10 +36,10 @@ impl World {
             self.goes_soon(uid, "a new limit grants to who waits for it")?;
             self.pass(7 * SECOND)?;
         }
-        if self.plan.has(Trouble::Edits) {
+        if self.plan.has(PersistentFault::Edits) {
             self.edit_without_end()?;
         }
-        if self.plan.has(Trouble::Outage) {
+        if self.plan.has(PersistentFault::Outage) {
             self.come_back()?;
         }
         Ok(())
@@ -114,7 +114,7 @@ impl World {
         self.pass(5 * SECOND)?;
         let lasts = self.luck.between(60 * SECOND, 180 * SECOND);
         self.away_until = self.now.saturating_add(lasts);
-        for place in 0..self.seats.len() {
+        for place in 0..self.replicas.len() {
             self.strike_watches(place);
         }
         self.reach("server: away for minutes");

@@ -6,7 +6,7 @@ use sluice::client::ServerClock;
 
 use super::nemesis::TIME_AGREED;
 use super::network::Sender;
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use super::watches::Watching;
 use super::{SECOND, What, World};
 use crate::process::Process;
@@ -19,7 +19,7 @@ const MISLED_BY: u64 = 3_600 * SECOND;
 const OUTDATED_BY: u64 = 20 * SECOND;
 
 /// A place for a controller.
-pub(super) struct Seat {
+pub(super) struct Replica {
     pub(super) process: Option<Process>,
     /// The number of the process in it. Events for an earlier process are dropped.
     pub(super) life: u64,
@@ -40,7 +40,7 @@ pub(super) struct Seat {
     pub(super) watches: Vec<Watching>,
 }
 
-impl Default for Seat {
+impl Default for Replica {
     fn default() -> Self {
         Self {
             process: None,
@@ -57,7 +57,7 @@ impl Default for Seat {
     }
 }
 
-impl Seat {
+impl Replica {
     /// How long its process has lived, in microseconds of true time, without the time in which its machine was suspended.
     fn lived(&self, now: u64) -> u64 {
         now.saturating_sub(self.born)
@@ -92,13 +92,13 @@ impl World {
         } else {
             self.dice.between(950_000, 1_050_000)
         };
-        let life = self.seats[place].life + 1;
-        self.seats[place] = Seat {
+        let life = self.replicas[place].life + 1;
+        self.replicas[place] = Replica {
             process: Some(Process::start(&id, &scopes, elects, bug)),
             life,
             born: self.now,
             rate,
-            ..Seat::default()
+            ..Replica::default()
         };
         self.note(1, place as u64);
         self.run_process(place);
@@ -107,36 +107,36 @@ impl World {
 
     /// Adds a controller. Returns its place.
     pub(crate) fn add_controller(&mut self) -> usize {
-        self.seats.push(Seat::default());
-        let place = self.seats.len().saturating_sub(1);
+        self.replicas.push(Replica::default());
+        let place = self.replicas.len().saturating_sub(1);
         self.schedule(0, What::Start(place));
         place
     }
 
     /// A controller is stopped for a while.
     pub(crate) fn freeze(&mut self, place: usize, lasts: u64) {
-        self.seats[place].frozen_until = self.now.saturating_add(lasts);
+        self.replicas[place].frozen_until = self.now.saturating_add(lasts);
     }
 
     /// Kills a process. Requests that it has sent still arrive.
     pub(super) fn kill(&mut self, place: usize) {
-        self.seats[place].process = None;
-        self.seats[place].watches.clear();
+        self.replicas[place].process = None;
+        self.replicas[place].watches.clear();
     }
 
     /// The controllers and their requests on the way, a line each.
-    pub fn seats_told(&self) -> String {
-        let line = |(place, seat): (usize, &Seat)| {
+    pub fn describe_replicas(&self) -> String {
+        let line = |(place, replica): (usize, &Replica)| {
             let travelling = self
                 .travelling
                 .values()
-                .filter(|it| it.from == Sender::Controller(place, seat.life))
+                .filter(|it| it.from == Sender::Controller(place, replica.life))
                 .count();
-            let watches: Vec<String> = seat.watches.iter().map(Watching::tell).collect();
+            let watches: Vec<String> = replica.watches.iter().map(Watching::tell).collect();
             format!(
                 "controller {place}, life {}: {}, {travelling} requests under way, watches [{}] of {}",
-                seat.life,
-                if seat.process.is_some() {
+                replica.life,
+                if replica.process.is_some() {
                     "lives"
                 } else {
                     "is dead"
@@ -145,18 +145,18 @@ impl World {
                 self.server.log.len()
             )
         };
-        let lines: Vec<String> = self.seats.iter().enumerate().map(line).collect();
+        let lines: Vec<String> = self.replicas.iter().enumerate().map(line).collect();
         lines.join("\n")
     }
 
     pub(super) fn is_alive(&self, place: usize, life: u64) -> bool {
-        let seat = &self.seats[place];
-        seat.life == life && seat.process.is_some()
+        let replica = &self.replicas[place];
+        replica.life == life && replica.process.is_some()
     }
 
     /// Until when a process is stopped; `None` when it runs.
     pub(super) fn frozen_until(&self, place: usize) -> Option<u64> {
-        let until = self.seats[place].frozen_until;
+        let until = self.replicas[place].frozen_until;
         (until > self.now).then_some(until)
     }
 
@@ -180,20 +180,20 @@ impl World {
     pub(super) fn run_process(&mut self, place: usize) {
         let now = self.now;
         let date = self.server.clock().0.saturating_add_signed(self.date_ahead);
-        let seat = &mut self.seats[place];
+        let replica = &mut self.replicas[place];
         // Real clocks hardly drift apart. The speed of the simulated clock is exaggerated, so it is left out here.
-        let heard_at = seat.origin + Duration::from_micros(seat.lived(now));
-        let server_micros = seat.heard.hear_at(date, heard_at);
+        let heard_at = replica.origin + Duration::from_micros(replica.lived(now));
+        let server_micros = replica.heard.hear_at(date, heard_at);
         let is_off_by = server_micros.abs_diff(self.server.clock().0);
-        if is_off_by > MISLED_BY && self.plan.has(Trouble::Dates) {
+        if is_off_by > MISLED_BY && self.plan.has(PersistentFault::Dates) {
             self.checker.doubt_tokens(u64::MAX);
         }
         if is_off_by > OUTDATED_BY {
             // The server's clock has jumped while this process was stopped, maybe long ago.
             self.checker.doubt_tokens(now.saturating_add(TIME_AGREED));
         }
-        let (clock_ms, life) = (seat.clock_ms(now), seat.life);
-        let Some(process) = &mut seat.process else {
+        let (clock_ms, life) = (replica.clock_ms(now), replica.life);
+        let Some(process) = &mut replica.process else {
             return;
         };
         process.post.mailbox().server_micros = server_micros;

@@ -12,7 +12,7 @@ use sluice::controller::transport::Kind;
 use sluice::ledger::{LimitKey, LimitKind, LimitSpec, Mode, Name};
 
 use super::owners::plain;
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use super::{SECOND, What, World};
 use crate::server::{Call, Pod};
 
@@ -28,18 +28,18 @@ const DATE_OFF: i64 = 7_200 * SECOND as i64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tenant {
     /// Troubles whose pods have been created.
-    came: BTreeSet<Trouble>,
+    came: BTreeSet<PersistentFault>,
     /// Troubles that have begun, so that the server refuses or delays writes.
-    troubled: BTreeSet<Trouble>,
+    troubled: BTreeSet<PersistentFault>,
     /// All troubles have ended.
     is_over: bool,
 }
 
 /// The namespace that a trouble is in.
-fn namespace(trouble: Trouble) -> Option<Name> {
+fn namespace(trouble: PersistentFault) -> Option<Name> {
     match trouble {
-        Trouble::Refusals => Some("frozen".into()),
-        Trouble::Hanging => Some("slow".into()),
+        PersistentFault::Refusals => Some("frozen".into()),
+        PersistentFault::Hanging => Some("slow".into()),
         _ => None,
     }
 }
@@ -53,33 +53,39 @@ pub(super) enum Admission {
 }
 
 impl World {
-    pub(super) fn begin_troubles(&mut self) {
+    pub(super) fn start_persistent_faults(&mut self) {
         for trouble in self.plan.troubles.clone() {
             let at = self.luck.between(SECOND, 20 * SECOND);
             match trouble {
-                Trouble::Refusals | Trouble::Hanging => self.schedule(at, What::Tenant(trouble)),
-                Trouble::Dates => self.schedule(at, What::Date),
-                Trouble::Kubelets | Trouble::Edits | Trouble::Outage | Trouble::Renewals => {}
+                PersistentFault::Refusals | PersistentFault::Hanging => {
+                    self.schedule(at, What::Tenant(trouble))
+                }
+                PersistentFault::Dates => self.schedule(at, What::Date),
+                PersistentFault::Kubelets
+                | PersistentFault::Edits
+                | PersistentFault::Outage
+                | PersistentFault::Renewals => {}
             }
         }
     }
 
     /// Whether all troubles of tenants in the plan have begun.
-    pub(super) fn troubles_have_begun(&self) -> bool {
-        let missing =
-            |it: &&Trouble| namespace(**it).is_some() && !self.tenant.troubled.contains(*it);
+    pub(super) fn persistent_faults_started(&self) -> bool {
+        let missing = |it: &&PersistentFault| {
+            namespace(**it).is_some() && !self.tenant.troubled.contains(*it)
+        };
         !self.plan.troubles.iter().any(|it| missing(&it))
     }
 
     /// Admission works again, and clocks are right.
-    pub(super) fn end_troubles(&mut self) {
+    pub(super) fn end_persistent_faults(&mut self) {
         self.tenant.troubled.clear();
         self.tenant.is_over = true;
         self.date_ahead = 0;
     }
 
     /// Whether no account can write the objects of this namespace.
-    pub(super) fn is_troubled(&self, place: &Name) -> bool {
+    pub(super) fn has_persistent_fault(&self, place: &Name) -> bool {
         let mut troubled = self.tenant.troubled.iter();
         troubled.any(|it| namespace(*it).as_ref() == Some(place))
     }
@@ -94,11 +100,11 @@ impl World {
         let Call::Patch(at, ..) = call else {
             return Admission::Plain;
         };
-        let of = |trouble: Trouble| {
+        let of = |trouble: PersistentFault| {
             let here = at.kind == Kind::Pod && at.namespace == namespace(trouble);
             here && self.tenant.troubled.contains(&trouble)
         };
-        match (of(Trouble::Refusals), of(Trouble::Hanging)) {
+        match (of(PersistentFault::Refusals), of(PersistentFault::Hanging)) {
             (true, _) => Admission::Refuses,
             (_, true) => Admission::Hangs,
             _ => Admission::Plain,
@@ -106,7 +112,7 @@ impl World {
     }
 
     /// Creates the pods of a tenant. At the next call its trouble begins, and the pods could be granted.
-    pub(super) fn tenant_acts(&mut self, trouble: Trouble) {
+    pub(super) fn tenant_acts(&mut self, trouble: PersistentFault) {
         let Some(namespace) = namespace(trouble).filter(|_| self.plan.has(trouble)) else {
             return;
         };
@@ -114,7 +120,7 @@ impl World {
         let own = LimitKey::new(LimitKind::Limit, namespace.clone(), "own".into());
         if self.tenant.came.insert(trouble) {
             self.server.set_namespace(&namespace, BTreeMap::new());
-            if trouble == Trouble::Hanging {
+            if trouble == PersistentFault::Hanging {
                 let closed = LimitSpec {
                     mode: Mode::Paused,
                     ..plain(SLOW_PODS)
@@ -122,7 +128,7 @@ impl World {
                 self.server.create_limit(&own, closed);
             }
             let pods = match trouble {
-                Trouble::Hanging => SLOW_PODS,
+                PersistentFault::Hanging => SLOW_PODS,
                 _ => FROZEN_PODS,
             };
             for number in 0..pods {
@@ -134,7 +140,7 @@ impl World {
         }
         self.tenant.troubled.insert(trouble);
         match trouble {
-            Trouble::Hanging => {
+            PersistentFault::Hanging => {
                 self.server.edit_spec(&own, |spec| spec.mode = Mode::Active);
                 self.reach("tenant: a webhook hangs");
             }

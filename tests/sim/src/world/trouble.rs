@@ -9,7 +9,7 @@ use crate::dice::Dice;
 
 /// A kind of trouble.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, clap::ValueEnum)]
-pub enum Trouble {
+pub enum PersistentFault {
     /// Pods have init containers that run long or fail, kubelets refuse pods, `kubectl debug` asks for a missing image.
     Kubelets,
     /// The pods of one tenant take no patch, while its limit is fenced and after.
@@ -26,7 +26,7 @@ pub enum Trouble {
     Renewals,
 }
 
-impl Trouble {
+impl PersistentFault {
     /// All of them.
     pub const ALL: [Self; 7] = [
         Self::Kubelets,

@@ -101,7 +101,7 @@ pub fn shown(
 impl World {
     pub(super) fn open_watch(&mut self, place: usize, life: u64, opened: OpenedWatch) {
         let lag = self.dice.between(500, self.plan.latency_max_us);
-        let watches = &mut self.seats[place].watches;
+        let watches = &mut self.replicas[place].watches;
         watches.push(Watching {
             kind: opened.kind,
             scope: opened.scope,
@@ -118,7 +118,7 @@ impl World {
     /// A controller's watches of a kind show nothing for a while.
     pub(crate) fn silence(&mut self, place: usize, kind: Kind, lasts: u64) {
         let until = self.now.saturating_add(lasts);
-        let watches = self.seats[place].watches.iter_mut();
+        let watches = self.replicas[place].watches.iter_mut();
         for watch in watches.filter(|watch| watch.kind == kind) {
             watch.silent_until = until;
         }
@@ -127,15 +127,15 @@ impl World {
     /// Schedules deliveries for watches that have something to show.
     pub(super) fn wake_watches(&mut self) {
         let length = self.server.log.len();
-        for place in 0..self.seats.len() {
-            let life = self.seats[place].life;
-            for index in 0..self.seats[place].watches.len() {
+        for place in 0..self.replicas.len() {
+            let life = self.replicas[place].life;
+            for index in 0..self.replicas[place].watches.len() {
                 let lag_max = if self.calm {
                     20_000
                 } else {
                     self.plan.lag_max_us
                 };
-                let watch = &mut self.seats[place].watches[index];
+                let watch = &mut self.replicas[place].watches[index];
                 if !watch.scheduled
                     && !watch.is_closed()
                     && watch.shown.is_none_or(|shown| shown < length)
@@ -154,9 +154,9 @@ impl World {
             return;
         }
         let now = self.now;
-        let seat = &mut self.seats[place];
-        let hold = seat.frozen_until.max(seat.cut_until);
-        let watch = &mut seat.watches[index];
+        let replica = &mut self.replicas[place];
+        let hold = replica.frozen_until.max(replica.cut_until);
+        let watch = &mut replica.watches[index];
         let hold = hold.max(watch.silent_until).max(self.away_until);
         if hold > now {
             self.schedule_at(hold, What::Show(place, life, index));
@@ -176,7 +176,7 @@ impl World {
     /// Shows a list of all objects. Returns how many events that is.
     fn show_list(&mut self, place: usize, index: usize) -> usize {
         let length = self.server.log.len();
-        let watch = &mut self.seats[place].watches[index];
+        let watch = &mut self.replicas[place].watches[index];
         watch.shown = Some(length);
         let events = match &watch.feed {
             Feed::Objects(events) => events,
@@ -205,7 +205,7 @@ impl World {
 
     fn show_changes(&mut self, place: usize, index: usize, shown: usize) -> usize {
         let most = usize::try_from(self.dice.between(1, CHUNK_MAX)).unwrap_or(1);
-        let watch = &mut self.seats[place].watches[index];
+        let watch = &mut self.replicas[place].watches[index];
         let mut told = 0;
         let mut at = shown;
         while let Some(entry) = self.server.log.get(at) {

@@ -20,54 +20,54 @@ use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use tracing::{debug, warn};
 
-use super::given::{self, GivenError};
+use super::given::{self, StaticCredentialsError};
 use super::plugin::{self, PluginError};
 use crate::data::{CredentialsError, locked};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
 /// before they expire.
-const LEAD_MAX: Duration = Duration::from_secs(300);
+const REFRESH_LEAD_MAX: Duration = Duration::from_secs(300);
 /// How often credential files are reread.
-const READ_EVERY: Duration = Duration::from_secs(60);
+const FILE_REREAD_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout for a plugin refresh. The first run has no timeout, because it may prompt the user.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying a failed refresh while the old credentials are still valid.
-const RETRY_EVERY: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval before another refresh after a failure, or after fresh credentials were
 /// rejected.
-const PAUSE: Duration = Duration::from_secs(1);
+const REFRESH_COOLDOWN: Duration = Duration::from_secs(1);
 /// Maximum number of plugins cached per process.
 const PLUGINS_MAX: usize = 64;
 
 /// Receives the result of a refresh.
-type Answer = oneshot::Receiver<Result<(), CredentialsError>>;
+type RefreshReceiver = oneshot::Receiver<Result<(), CredentialsError>>;
 
 /// The cause of a failed refresh.
 #[derive(Debug, thiserror::Error)]
-enum Reason {
+enum RefreshError {
     #[error(transparent)]
-    Given(#[from] GivenError),
+    Static(#[from] StaticCredentialsError),
     #[error("credential plugin {0}")]
     Plugin(#[from] PluginError),
     #[error("the credential plugin timed out after {} s", REFRESH_TIMEOUT.as_secs())]
-    Late,
+    Timeout,
     #[error("failed to start the credential refresh thread: {0}")]
     NoThread(std::io::Error),
 }
 
-fn broken() -> CredentialsError {
-    Reason::NoThread(std::io::Error::other("the thread exited unexpectedly")).into()
+fn thread_exited() -> CredentialsError {
+    RefreshError::NoThread(std::io::Error::other("the thread exited unexpectedly")).into()
 }
 
-impl From<Reason> for CredentialsError {
-    fn from(reason: Reason) -> Self {
+impl From<RefreshError> for CredentialsError {
+    fn from(reason: RefreshError) -> Self {
         Self::new(reason)
     }
 }
 
 /// The credentials that are presented to the server.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Shown {
+pub(super) struct AuthMaterial {
     pub(super) authorization: Option<HeaderValue>,
     pub(super) certificate: Option<Certificate>,
 }
@@ -88,46 +88,50 @@ impl std::fmt::Debug for Certificate {
 /// A listener that is notified before refreshed credentials are used.
 pub(crate) trait BeforeRenewal: Send + Sync {
     /// Called before `next` replaces `before`. Both stay valid until the future completes.
-    fn renewed(self: Arc<Self>, before: Arc<Proof>, next: Arc<Proof>) -> BoxFuture<'static, ()>;
+    fn renewed(
+        self: Arc<Self>,
+        before: Arc<CachedCredentials>,
+        next: Arc<CachedCredentials>,
+    ) -> BoxFuture<'static, ()>;
 }
 
 /// One generation of credentials, used until the next refresh.
 #[derive(Debug)]
-pub(crate) struct Proof {
-    pub(super) shown: Shown,
-    since: Instant,
+pub(crate) struct CachedCredentials {
+    pub(super) material: AuthMaterial,
+    obtained_at: Instant,
     /// When to refresh (`refresh_at`), and when the credentials expire (`expires_at`).
-    due: Option<Timestamp>,
-    over: Option<Timestamp>,
+    refresh_at: Option<Timestamp>,
+    expires_at: Option<Timestamp>,
     /// Whether they were obtained because the server rejected the previous ones.
-    after_refusal: bool,
+    after_rejection: bool,
 }
 
-impl Proof {
+impl CachedCredentials {
     /// Returns whether both present the same credentials to the server.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.shown == other.shown
+        self.material == other.material
     }
 }
 
 enum Source {
-    Given(Box<AuthInfo>),
+    Static(Box<AuthInfo>),
     Plugin(Box<ExecConfig>),
 }
 
 /// The credentials of one kubeconfig user.
 pub(crate) struct Credentials {
     source: Source,
-    inner: Mutex<Inner>,
+    inner: Mutex<CredentialsState>,
     /// Held during a refresh, so that only one task refreshes at a time.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    refresh_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
-struct Inner {
-    proof: Option<Arc<Proof>>,
+struct CredentialsState {
+    cached: Option<Arc<CachedCredentials>>,
     failed: Option<(Instant, CredentialsError)>,
-    told: Vec<Weak<dyn BeforeRenewal>>,
+    listeners: Vec<Weak<dyn BeforeRenewal>>,
 }
 
 /// Plugin credentials by kubeconfig entry. The key includes the process ID, so a forked child runs
@@ -138,7 +142,7 @@ impl Credentials {
     /// Returns the credentials of `user`. Users with the same plugin entry share them.
     pub(super) fn of(user: &AuthInfo) -> Arc<Self> {
         let Some(exec) = given::plugin(user) else {
-            return Self::new(Source::Given(Box::new(user.clone())));
+            return Self::new(Source::Static(Box::new(user.clone())));
         };
         let cluster = &exec.cluster;
         let key = json!([std::process::id(), exec, cluster, exec.drop_env]).to_string();
@@ -158,47 +162,49 @@ impl Credentials {
         Arc::new(Self {
             source,
             inner: Mutex::default(),
-            turn: Arc::default(),
+            refresh_lock: Arc::default(),
         })
     }
 
     /// Registers a listener that is notified before refreshed credentials are used.
-    pub(crate) fn tell(&self, listener: Weak<dyn BeforeRenewal>) {
-        let told = &mut self.inner().told;
-        told.retain(|listener| listener.strong_count() > 0);
-        told.push(listener);
+    pub(crate) fn subscribe(&self, listener: Weak<dyn BeforeRenewal>) {
+        let listeners = &mut self.inner().listeners;
+        listeners.retain(|listener| listener.strong_count() > 0);
+        listeners.push(listener);
     }
 
     /// Returns valid credentials, and starts a background refresh if one is due.
-    pub(crate) async fn current(self: &Arc<Self>) -> Result<Arc<Proof>, CredentialsError> {
-        if let Some(proof) = self.valid() {
+    pub(crate) async fn current(
+        self: &Arc<Self>,
+    ) -> Result<Arc<CachedCredentials>, CredentialsError> {
+        if let Some(cached) = self.valid() {
             if self.due_in().is_some_and(|due| due.is_zero())
-                && let Ok(turn) = Arc::clone(&self.turn).try_lock_owned()
+                && let Ok(refresh_lock) = Arc::clone(&self.refresh_lock).try_lock_owned()
             {
                 let this = Arc::clone(self);
                 tokio::spawn(async move {
-                    if let Err(error) = this.obtain(turn, false).await {
+                    if let Err(error) = this.refresh(refresh_lock, false).await {
                         warn!(target: "sluice::client", %error, "failed to refresh credentials");
                     }
                 });
             }
-            return Ok(proof);
+            return Ok(cached);
         }
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
         match self.valid() {
-            Some(proof) => Ok(proof),
-            None => self.obtain(turn, false).await,
+            Some(cached) => Ok(cached),
+            None => self.refresh(refresh_lock, false).await,
         }
     }
 
     /// Returns the time until the next refresh, if one is scheduled.
     pub(crate) fn due_in(&self) -> Option<Duration> {
         let inner = self.inner();
-        let due = inner.proof.as_ref()?.due?;
+        let due = inner.cached.as_ref()?.refresh_at?;
         let left = Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default();
         let failed = inner.failed.as_ref().map(|(at, _)| at.elapsed());
-        let pause = failed.map_or(Duration::ZERO, |ago| RETRY_EVERY.saturating_sub(ago));
-        Some(left.max(pause))
+        let backoff = failed.map_or(Duration::ZERO, |ago| RETRY_INTERVAL.saturating_sub(ago));
+        Some(left.max(backoff))
     }
 
     /// Blocks until valid credentials are available.
@@ -206,26 +212,28 @@ impl Credentials {
         if self.valid().is_some() {
             return Ok(());
         }
-        let (thread, mut answer) = self.ask_apart()?;
+        let (thread, mut receiver) = self.refresh_on_thread()?;
         let _ = thread.join();
-        answer.try_recv().unwrap_or_else(|_| Err(broken()))
+        receiver.try_recv().unwrap_or_else(|_| Err(thread_exited()))
     }
 
     /// Waits until valid credentials are available. Unlike `current`, does not require a runtime.
-    pub(super) async fn obtained(self: &Arc<Self>) -> Result<(), CredentialsError> {
+    pub(super) async fn wait_ready(self: &Arc<Self>) -> Result<(), CredentialsError> {
         if self.valid().is_some() {
             return Ok(());
         }
-        let (_, answer) = self.ask_apart()?;
-        answer.await.unwrap_or_else(|_| Err(broken()))
+        let (_, receiver) = self.refresh_on_thread()?;
+        receiver.await.unwrap_or_else(|_| Err(thread_exited()))
     }
 
     /// Obtains valid credentials on a dedicated thread. Dropping the receiver cancels the refresh.
-    fn ask_apart(self: &Arc<Self>) -> Result<(JoinHandle<()>, Answer), CredentialsError> {
+    fn refresh_on_thread(
+        self: &Arc<Self>,
+    ) -> Result<(JoinHandle<()>, RefreshReceiver), CredentialsError> {
         let this = Arc::clone(self);
-        let (mut tell, answer) = oneshot::channel();
+        let (mut subscribe, receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("sluice-login".to_owned());
-        let asked = thread.spawn(move || {
+        let spawned = thread.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build();
@@ -234,32 +242,35 @@ impl Credentials {
                     tokio::select! {
                         biased;
                         done = this.current() => done.map(drop),
-                        () = tell.closed() => Ok(()),
+                        () = subscribe.closed() => Ok(()),
                     }
                 }),
-                Err(error) => Err(Reason::NoThread(error).into()),
+                Err(error) => Err(RefreshError::NoThread(error).into()),
             };
-            let _ = tell.send(done);
+            let _ = subscribe.send(done);
         });
-        Ok((asked.map_err(Reason::NoThread)?, answer))
+        Ok((spawned.map_err(RefreshError::NoThread)?, receiver))
     }
 
     /// Returns credentials to replace those that the server rejected, or `None` if there are no
     /// others.
-    pub(super) async fn instead_of(self: &Arc<Self>, refused: &Arc<Proof>) -> Option<Arc<Proof>> {
-        if matches!(&self.source, Source::Given(user) if !given::changes(user)) {
+    pub(super) async fn replace_rejected(
+        self: &Arc<Self>,
+        rejected: &Arc<CachedCredentials>,
+    ) -> Option<Arc<CachedCredentials>> {
+        if matches!(&self.source, Source::Static(user) if !given::uses_files(user)) {
             return None;
         }
-        let turn = Arc::clone(&self.turn).lock_owned().await;
-        let held = self.inner().proof.clone();
-        if let Some(newer) = held.filter(|held| !Arc::ptr_eq(held, refused)) {
+        let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
+        let held = self.inner().cached.clone();
+        if let Some(newer) = held.filter(|held| !Arc::ptr_eq(held, rejected)) {
             return Some(newer);
         }
-        if refused.after_refusal && refused.since.elapsed() < PAUSE {
+        if rejected.after_rejection && rejected.obtained_at.elapsed() < REFRESH_COOLDOWN {
             return None;
         }
-        match self.obtain(turn, true).await {
-            Ok(next) => Some(next).filter(|next| next.shown != refused.shown),
+        match self.refresh(refresh_lock, true).await {
+            Ok(next) => Some(next).filter(|next| next.material != rejected.material),
             Err(error) => {
                 warn!(target: "sluice::client", %error, "the server rejected the credentials, and refreshing them failed");
                 None
@@ -268,47 +279,51 @@ impl Credentials {
     }
 
     /// Returns the latest credentials, even if they have expired.
-    pub(super) fn last(&self) -> Option<Arc<Proof>> {
-        self.inner().proof.clone()
+    pub(super) fn last(&self) -> Option<Arc<CachedCredentials>> {
+        self.inner().cached.clone()
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, CredentialsState> {
         locked(&self.inner)
     }
 
-    fn valid(&self) -> Option<Arc<Proof>> {
-        let held = self.inner().proof.clone();
-        held.filter(|proof| proof.over.is_none_or(|over| over > Timestamp::now()))
+    fn valid(&self) -> Option<Arc<CachedCredentials>> {
+        let held = self.inner().cached.clone();
+        held.filter(|cached| {
+            cached
+                .expires_at
+                .is_none_or(|expires_at| expires_at > Timestamp::now())
+        })
     }
 
     /// Refreshes the credentials. On failure, the requests that were waiting for the lock get the
     /// same error.
-    async fn obtain(
+    async fn refresh(
         &self,
-        turn: OwnedMutexGuard<()>,
-        refused: bool,
-    ) -> Result<Arc<Proof>, CredentialsError> {
+        refresh_lock: OwnedMutexGuard<()>,
+        rejected: bool,
+    ) -> Result<Arc<CachedCredentials>, CredentialsError> {
         let (before, failed) = {
             let inner = self.inner();
-            (inner.proof.clone(), inner.failed.clone())
+            (inner.cached.clone(), inner.failed.clone())
         };
         if let Some((at, error)) = failed
-            && at.elapsed() < PAUSE
+            && at.elapsed() < REFRESH_COOLDOWN
         {
             return Err(error);
         }
-        let asked = match &self.source {
-            Source::Given(user) => given::read(user)
-                .map(|shown| (shown, None))
-                .map_err(Reason::from),
-            Source::Plugin(exec) => ask(exec, before.is_none()).await,
+        let fetched = match &self.source {
+            Source::Static(user) => given::read(user)
+                .map(|material| (material, None))
+                .map_err(RefreshError::from),
+            Source::Plugin(exec) => run_plugin(exec, before.is_none()).await,
         };
-        let (shown, until) = match asked {
-            Ok(asked) => asked,
+        let (material, until) = match fetched {
+            Ok(fetched) => fetched,
             // The previous credentials may still work: some applications delete the token file
             // after startup.
-            Err(_) if matches!(self.source, Source::Given(_)) && before.is_some() => {
-                let last = before.as_ref().map(|it| it.shown.clone());
+            Err(_) if matches!(self.source, Source::Static(_)) && before.is_some() => {
+                let last = before.as_ref().map(|it| it.material.clone());
                 (last.unwrap_or_default(), None)
             }
             Err(reason) => {
@@ -317,62 +332,75 @@ impl Credentials {
                 return Err(error);
             }
         };
-        let (due, over) = match &self.source {
-            Source::Given(user) if given::changes(user) => (None, later(READ_EVERY)),
-            Source::Given(_) => (None, None),
-            Source::Plugin(_) => times(until),
+        let (refresh_at, expires_at) = match &self.source {
+            Source::Static(user) if given::uses_files(user) => (None, later(FILE_REREAD_INTERVAL)),
+            Source::Static(_) => (None, None),
+            Source::Plugin(_) => refresh_schedule(until),
         };
-        let next = Arc::new(Proof {
-            shown,
-            since: Instant::now(),
-            due,
-            over,
-            after_refusal: refused,
+        let next = Arc::new(CachedCredentials {
+            material,
+            obtained_at: Instant::now(),
+            refresh_at,
+            expires_at,
+            after_rejection: rejected,
         });
-        if let Some(before) = before.filter(|before| !refused && before.shown != next.shown) {
-            self.hand_over(&before, &next).await;
+        if let Some(before) = before.filter(|before| !rejected && before.material != next.material)
+        {
+            self.notify_listeners(&before, &next).await;
         }
         let mut inner = self.inner();
-        (inner.proof, inner.failed) = (Some(Arc::clone(&next)), None);
-        drop(turn);
+        (inner.cached, inner.failed) = (Some(Arc::clone(&next)), None);
+        drop(refresh_lock);
         Ok(next)
     }
 
-    async fn hand_over(&self, before: &Arc<Proof>, next: &Arc<Proof>) {
-        let told: Vec<_> = self.inner().told.iter().filter_map(Weak::upgrade).collect();
-        let told = told
+    async fn notify_listeners(
+        &self,
+        before: &Arc<CachedCredentials>,
+        next: &Arc<CachedCredentials>,
+    ) {
+        let listeners: Vec<_> = self
+            .inner()
+            .listeners
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect();
+        let listeners = listeners
             .into_iter()
             .map(|listener| listener.renewed(Arc::clone(before), Arc::clone(next)));
-        futures::future::join_all(told).await;
+        futures::future::join_all(listeners).await;
     }
 }
 
 /// Runs a plugin. The `first` run has no timeout and may prompt the user.
-async fn ask(exec: &ExecConfig, first: bool) -> Result<(Shown, Option<Timestamp>), Reason> {
+async fn run_plugin(
+    exec: &ExecConfig,
+    first: bool,
+) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
     debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
     let running = plugin::run(exec, first);
-    let given = match first {
+    let output = match first {
         true => running.await?,
         false => {
             let within = tokio::time::timeout(REFRESH_TIMEOUT, running).await;
-            within.map_err(|_| Reason::Late)??
+            within.map_err(|_| RefreshError::Timeout)??
         }
     };
-    let shown = given::shown(
-        given.token.as_deref(),
-        given.client_certificate_data,
-        given.client_key_data,
+    let material = given::from_plugin(
+        output.token.as_deref(),
+        output.client_certificate_data,
+        output.client_key_data,
     )?;
-    Ok((shown, given.expiration_timestamp.map(|until| until.0)))
+    Ok((material, output.expiration_timestamp.map(|until| until.0)))
 }
 
 /// Returns when to refresh plugin credentials and when they expire. Credentials that have already
 /// expired indicate clock skew, and are used until the server rejects them.
-fn times(until: Option<Timestamp>) -> (Option<Timestamp>, Option<Timestamp>) {
+fn refresh_schedule(until: Option<Timestamp>) -> (Option<Timestamp>, Option<Timestamp>) {
     let now = Timestamp::now();
-    let life = until.and_then(|until| Duration::try_from(until.duration_since(now)).ok());
-    match life.filter(|life| !life.is_zero()) {
-        Some(life) => (later(life - LEAD_MAX.min(life / 3)), until),
+    let lifetime = until.and_then(|until| Duration::try_from(until.duration_since(now)).ok());
+    match lifetime.filter(|lifetime| !lifetime.is_zero()) {
+        Some(lifetime) => (later(lifetime - REFRESH_LEAD_MAX.min(lifetime / 3)), until),
         None => (None, None),
     }
 }

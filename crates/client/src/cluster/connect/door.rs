@@ -21,7 +21,7 @@ use tower::layer::layer_fn;
 use tower::util::BoxService;
 use tower::{BoxError, Service as _, ServiceExt as _};
 
-use super::credentials::{Certificate, Credentials, Proof, Shown};
+use super::credentials::{AuthMaterial, CachedCredentials, Certificate, Credentials};
 use super::given::impersonation;
 use crate::data::locked;
 
@@ -31,54 +31,54 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 /// The server did not respond in time.
 #[derive(Debug, thiserror::Error)]
 #[error("{server} did not respond within {} s", .within.as_secs())]
-struct Silent {
+struct ResponseTimeout {
     server: http::Uri,
     within: Duration,
 }
 
 /// A response from the API server.
-pub(super) type Answer = Response<Box<DynBody>>;
+pub(super) type HttpResponse = Response<Box<DynBody>>;
 
 /// A connection pool for one client certificate.
-type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, Answer, BoxError>>>;
+type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, HttpResponse, BoxError>>>;
 
 /// Connections to one server as one user.
-pub(crate) struct Door {
+pub(crate) struct AuthClient {
     /// The client configuration. Credentials live in `credentials` instead, except those of an auth
     /// provider.
     config: Config,
     credentials: Arc<Credentials>,
     /// The current connection pool and its certificate.
-    newest: Mutex<Option<(Option<Certificate>, Connections)>>,
+    pool: Mutex<Option<(Option<Certificate>, Connections)>>,
     /// The runtime that clients are bound to.
     runtime: Handle,
     /// Timeout for receiving the response headers.
-    answers_within: Option<Duration>,
+    response_timeout: Option<Duration>,
 }
 
-impl Door {
+impl AuthClient {
     /// Creates a client that is bound to the current runtime. Fails if no connection pool can be
     /// built from the latest credentials.
     pub(super) fn open(
         mut config: Config,
         credentials: Arc<Credentials>,
-        answers_within: Option<Duration>,
+        response_timeout: Option<Duration>,
     ) -> kube::Result<Arc<Self>> {
         config.default_retry = false;
         if config.auth_info.auth_provider.is_none() {
             config.auth_info = impersonation(config.auth_info);
         }
-        let door = Self {
+        let auth = Self {
             config,
-            newest: Mutex::new(None),
+            pool: Mutex::new(None),
             runtime: Handle::current(),
-            answers_within,
+            response_timeout,
             credentials,
         };
-        if let Some(proof) = door.credentials.last() {
-            door.connections(&proof.shown)?;
+        if let Some(cached) = auth.credentials.last() {
+            auth.connections(&cached.material)?;
         }
-        Ok(Arc::new(door))
+        Ok(Arc::new(auth))
     }
 
     pub(crate) fn credentials(&self) -> &Arc<Credentials> {
@@ -86,52 +86,59 @@ impl Door {
     }
 
     /// Sends a request with the current credentials.
-    pub(super) async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Answer, BoxError> {
-        let proof = self.credentials.current().await?;
-        let again = copy(&request);
-        let answer = self.ask(&proof, request).await?;
-        let Some(again) = again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(answer);
+    pub(super) async fn send(
+        self: Arc<Self>,
+        request: Request<Body>,
+    ) -> Result<HttpResponse, BoxError> {
+        let cached = self.credentials.current().await?;
+        let retry = clone_request(&request);
+        let response = self.send_with(&cached, request).await?;
+        let Some(retry) = retry.filter(|_| response.status() == StatusCode::UNAUTHORIZED) else {
+            return Ok(response);
         };
-        match self.credentials.instead_of(&proof).await {
-            Some(newer) => self.ask(&newer, again).await,
-            None => Ok(answer),
+        match self.credentials.replace_rejected(&cached).await {
+            Some(newer) => self.send_with(&newer, retry).await,
+            None => Ok(response),
         }
     }
 
     /// Returns a client that keeps using these credentials, even after a refresh.
-    pub(crate) fn as_who(self: &Arc<Self>, proof: &Arc<Proof>) -> Client {
-        let (door, proof) = (Arc::clone(self), Arc::clone(proof));
+    pub(crate) fn pinned_client(self: &Arc<Self>, cached: &Arc<CachedCredentials>) -> Client {
+        let (auth, cached) = (Arc::clone(self), Arc::clone(cached));
         let service = tower::service_fn(move |request| {
-            let (door, proof) = (Arc::clone(&door), Arc::clone(&proof));
-            async move { door.ask(&proof, request).await }
+            let (auth, cached) = (Arc::clone(&auth), Arc::clone(&cached));
+            async move { auth.send_with(&cached, request).await }
         });
         let _inside = self.runtime.enter();
         Client::new(service, self.config.default_namespace.clone())
     }
 
-    async fn ask(&self, proof: &Proof, mut request: Request<Body>) -> Result<Answer, BoxError> {
-        if let Some(authorization) = &proof.shown.authorization {
+    async fn send_with(
+        &self,
+        cached: &CachedCredentials,
+        mut request: Request<Body>,
+    ) -> Result<HttpResponse, BoxError> {
+        if let Some(authorization) = &cached.material.authorization {
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, authorization.clone());
         }
-        let connections = self.connections(&proof.shown)?;
+        let connections = self.connections(&cached.material)?;
         let sent = async {
             let mut pending = Pending {
-                door: self,
+                auth: self,
                 connections: &connections,
                 since: Some(Instant::now()),
             };
-            let answer = send(&connections, request).await;
+            let response = send(&connections, request).await;
             pending.since = None;
-            answer
+            response
         };
-        let Some(within) = self.answers_within else {
+        let Some(within) = self.response_timeout else {
             return sent.await;
         };
         match tokio::time::timeout(within, sent).await {
-            Ok(answer) => answer,
-            Err(_) => Err(Box::new(Silent {
+            Ok(response) => response,
+            Err(_) => Err(Box::new(ResponseTimeout {
                 server: self.config.cluster_url.clone(),
                 within,
             })),
@@ -139,22 +146,22 @@ impl Door {
     }
 
     /// Returns the connection pool for this certificate.
-    fn connections(&self, shown: &Shown) -> kube::Result<Connections> {
-        let mut newest = locked(&self.newest);
-        if let Some((certificate, connections)) = &*newest
-            && *certificate == shown.certificate
+    fn connections(&self, material: &AuthMaterial) -> kube::Result<Connections> {
+        let mut pool = locked(&self.pool);
+        if let Some((certificate, connections)) = &*pool
+            && *certificate == material.certificate
         {
             return Ok(Arc::clone(connections));
         }
         let mut config = self.config.clone();
-        if let Some(Certificate { certificate, key }) = &shown.certificate {
+        if let Some(Certificate { certificate, key }) = &material.certificate {
             let user = json!({"client-certificate-data": certificate, "client-key-data": key});
             let user: AuthInfo = serde_json::from_value(user).map_err(kube::Error::SerdeError)?;
             config.auth_info.client_certificate_data = user.client_certificate_data;
             config.auth_info.client_key_data = user.client_key_data;
         }
         let connections = connect(config)?;
-        *newest = Some((shown.certificate.clone(), Arc::clone(&connections)));
+        *pool = Some((material.certificate.clone(), Arc::clone(&connections)));
         Ok(connections)
     }
 }
@@ -165,7 +172,7 @@ impl Door {
 /// When a server or load balancer disappears without closing its connections, all idle connections
 /// are dead. Each would otherwise cost another timeout, even after the server has recovered.
 struct Pending<'a> {
-    door: &'a Door,
+    auth: &'a AuthClient,
     connections: &'a Connections,
     since: Option<Instant>,
 }
@@ -173,12 +180,12 @@ struct Pending<'a> {
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if self.since.is_some_and(|it| it.elapsed() >= STALE_AFTER) {
-            locked(&self.door.newest).take_if(|(_, newest)| Arc::ptr_eq(newest, self.connections));
+            locked(&self.auth.pool).take_if(|(_, pool)| Arc::ptr_eq(pool, self.connections));
         }
     }
 }
 
-impl std::fmt::Debug for Door {
+impl std::fmt::Debug for AuthClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Door")
             .field("server", &self.config.cluster_url)
@@ -189,25 +196,25 @@ impl std::fmt::Debug for Door {
 /// Builds kube's connection stack without its request buffer, which the outer client already
 /// provides.
 fn connect(config: Config) -> kube::Result<Connections> {
-    let made = Cell::new(None);
-    let keep = layer_fn(|connections| made.set(Some(connections)));
+    let built = Cell::new(None);
+    let keep = layer_fn(|connections| built.set(Some(connections)));
     ClientBuilder::try_from(config)?.with_layer(&keep);
     let none = || kube::Error::Service("kube did not build a connection pool".into());
-    let connections = made.take().ok_or_else(none)?;
+    let connections = built.take().ok_or_else(none)?;
     Ok(Arc::new(tokio::sync::Mutex::new(connections)))
 }
 
-async fn send(connections: &Connections, request: Request<Body>) -> Result<Answer, BoxError> {
-    let answer = connections.lock().await.ready().await?.call(request);
-    answer.await
+async fn send(connections: &Connections, request: Request<Body>) -> Result<HttpResponse, BoxError> {
+    let response = connections.lock().await.ready().await?.call(request);
+    response.await
 }
 
 /// Clones a request, or returns `None` if its body is a stream.
-fn copy(request: &Request<Body>) -> Option<Request<Body>> {
-    let mut copy = Request::new(request.body().try_clone()?);
-    copy.method_mut().clone_from(request.method());
-    copy.uri_mut().clone_from(request.uri());
-    copy.headers_mut().clone_from(request.headers());
-    copy.extensions_mut().clone_from(request.extensions());
-    Some(copy)
+fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
+    let mut cloned = Request::new(request.body().try_clone()?);
+    cloned.method_mut().clone_from(request.method());
+    cloned.uri_mut().clone_from(request.uri());
+    cloned.headers_mut().clone_from(request.headers());
+    cloned.extensions_mut().clone_from(request.extensions());
+    Some(cloned)
 }

@@ -8,26 +8,26 @@ use k8s_openapi::ByteString;
 use kube::config::{AuthInfo, ExecConfig};
 use serde::Deserialize;
 
-use super::credentials::{Certificate, Shown};
+use super::credentials::{AuthMaterial, Certificate};
 
 /// An error loading static credentials.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum GivenError {
+pub(super) enum StaticCredentialsError {
     #[error("failed to read {path}: {source}")]
     Unreadable { path: String, source: io::Error },
     #[error("token file {0} is empty")]
     Empty(String),
     #[error("the {0} contains characters that cannot be sent in an HTTP header")]
-    Unprintable(&'static str),
+    InvalidHeader(&'static str),
     #[error("invalid user in kubeconfig: {0}")]
-    Damaged(#[from] serde_json::Error),
+    Invalid(#[from] serde_json::Error),
 }
 
 /// The fields of a kubeconfig user as plain strings. kube's type keeps some of them secret, but
 /// serializes them all.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
-struct Texts {
+struct RawAuthInfo {
     username: Option<String>,
     password: Option<String>,
     token: Option<String>,
@@ -43,13 +43,13 @@ struct Texts {
 /// credentials.
 pub(super) fn plugin(user: &AuthInfo) -> Option<&ExecConfig> {
     let certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
-    let is_enough =
+    let has_static =
         certificate || user.token.is_some() || user.token_file.is_some() || user.username.is_some();
-    user.exec.as_ref().filter(|_| !is_enough)
+    user.exec.as_ref().filter(|_| !has_static)
 }
 
 /// Returns whether the user references files, whose contents may change.
-pub(super) fn changes(user: &AuthInfo) -> bool {
+pub(super) fn uses_files(user: &AuthInfo) -> bool {
     user.token_file.is_some() || user.client_certificate.is_some() || user.client_key.is_some()
 }
 
@@ -65,8 +65,8 @@ pub(super) fn impersonation(user: AuthInfo) -> AuthInfo {
 }
 
 /// Reads the user's current credentials.
-pub(super) fn read(user: &AuthInfo) -> Result<Shown, GivenError> {
-    let user: Texts = serde_json::from_value(serde_json::to_value(user)?)?;
+pub(super) fn read(user: &AuthInfo) -> Result<AuthMaterial, StaticCredentialsError> {
+    let user: RawAuthInfo = serde_json::from_value(serde_json::to_value(user)?)?;
     // The token file takes precedence, because it may be newer.
     let token = match (user.token_file.as_deref().map(token), user.token) {
         (Some(Ok(token)), _) | (Some(Err(_)) | None, Some(token)) => Some(token),
@@ -80,11 +80,11 @@ pub(super) fn read(user: &AuthInfo) -> Result<Shown, GivenError> {
     };
     let certificate = pem(user.client_certificate_data, user.client_certificate)?;
     let key = pem(user.client_key_data, user.client_key)?;
-    let mut shown = Shown {
+    let mut material = AuthMaterial {
         authorization: token.as_deref().map(bearer).transpose()?,
-        certificate: both(certificate, key),
+        certificate: certificate_pair(certificate, key),
     };
-    if shown.authorization.is_none() && (user.username.is_some() || user.password.is_some()) {
+    if material.authorization.is_none() && (user.username.is_some() || user.password.is_some()) {
         let (name, password) = (user.username.as_deref(), user.password.as_deref());
         let text = format!(
             "{}:{}",
@@ -92,56 +92,56 @@ pub(super) fn read(user: &AuthInfo) -> Result<Shown, GivenError> {
             password.unwrap_or_default()
         );
         let text = format!("Basic {}", encoded(text.into_bytes())?);
-        shown.authorization = Some(secret(&text, "password")?);
+        material.authorization = Some(secret(&text, "password")?);
     }
-    Ok(shown)
+    Ok(material)
 }
 
 /// Converts the output of a plugin, whose certificates are plain PEM.
-pub(super) fn shown(
+pub(super) fn from_plugin(
     token: Option<&str>,
     certificate: Option<String>,
     key: Option<String>,
-) -> Result<Shown, GivenError> {
+) -> Result<AuthMaterial, StaticCredentialsError> {
     let in_base64 = |pem: Option<String>| pem.map(|pem| encoded(pem.into_bytes())).transpose();
-    Ok(Shown {
+    Ok(AuthMaterial {
         authorization: token.map(bearer).transpose()?,
-        certificate: both(in_base64(certificate)?, in_base64(key)?),
+        certificate: certificate_pair(in_base64(certificate)?, in_base64(key)?),
     })
 }
 
-fn both(certificate: Option<String>, key: Option<String>) -> Option<Certificate> {
+fn certificate_pair(certificate: Option<String>, key: Option<String>) -> Option<Certificate> {
     let (certificate, key) = (certificate?, key?);
     Some(Certificate { certificate, key })
 }
 
-fn token(path: &str) -> Result<String, GivenError> {
+fn token(path: &str) -> Result<String, StaticCredentialsError> {
     let text = read_file(path)?;
     match String::from_utf8_lossy(&text).trim() {
-        "" => Err(GivenError::Empty(path.to_owned())),
+        "" => Err(StaticCredentialsError::Empty(path.to_owned())),
         token => Ok(token.to_owned()),
     }
 }
 
-fn read_file(path: &str) -> Result<Vec<u8>, GivenError> {
-    std::fs::read(path).map_err(|source| GivenError::Unreadable {
+fn read_file(path: &str) -> Result<Vec<u8>, StaticCredentialsError> {
+    std::fs::read(path).map_err(|source| StaticCredentialsError::Unreadable {
         path: path.to_owned(),
         source,
     })
 }
 
-fn encoded(bytes: Vec<u8>) -> Result<String, GivenError> {
+fn encoded(bytes: Vec<u8>) -> Result<String, StaticCredentialsError> {
     let text = serde_json::to_value(ByteString(bytes))?;
     Ok(text.as_str().unwrap_or_default().to_owned())
 }
 
-fn bearer(token: &str) -> Result<HeaderValue, GivenError> {
+fn bearer(token: &str) -> Result<HeaderValue, StaticCredentialsError> {
     secret(&format!("Bearer {token}"), "token")
 }
 
-fn secret(text: &str, what: &'static str) -> Result<HeaderValue, GivenError> {
+fn secret(text: &str, what: &'static str) -> Result<HeaderValue, StaticCredentialsError> {
     let value = HeaderValue::try_from(text);
-    let mut value = value.map_err(|_| GivenError::Unprintable(what))?;
+    let mut value = value.map_err(|_| StaticCredentialsError::InvalidHeader(what))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -153,8 +153,9 @@ mod tests {
     use super::*;
 
     fn sent(user: Value) -> Result<String, String> {
-        let shown = read(&serde_json::from_value(user).unwrap()).map_err(|it| it.to_string())?;
-        let header = shown.authorization.as_ref();
+        let from_plugin =
+            read(&serde_json::from_value(user).unwrap()).map_err(|it| it.to_string())?;
+        let header = from_plugin.authorization.as_ref();
         Ok(header.map_or("", |it| it.to_str().unwrap()).to_owned())
     }
 

@@ -43,7 +43,7 @@ pub(super) fn configuration(
         (None, Some(list)) => Kubeconfig::read_list(&list)?,
         (None, None) => match std::env::home_dir() {
             Some(home) => match Kubeconfig::read(&home.join(".kube").join("config")) {
-                Err(error) if error.is_absence() => return absent(context),
+                Err(error) if error.is_not_found() => return absent(context),
                 read => read?,
             },
             None => return absent(context),
@@ -65,7 +65,7 @@ fn absent(context: Option<&str>) -> Result<Option<Config>, KubeconfigError> {
 
 impl KubeconfigError {
     /// Returns whether the file does not exist.
-    fn is_absence(&self) -> bool {
+    fn is_not_found(&self) -> bool {
         matches!(self, Self::Unreadable { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 }
@@ -86,7 +86,7 @@ impl Kubeconfig {
         for path in std::env::split_paths(list).filter(|path| !path.as_os_str().is_empty()) {
             match Self::read(&path) {
                 Ok(next) => merged = Some(merged.unwrap_or_default().or(next)),
-                Err(error) if error.is_absence() => {}
+                Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
             }
         }
@@ -118,17 +118,17 @@ impl Kubeconfig {
         let file = std::fs::File::open(path).map_err(unreadable)?;
         let read = file.take(SIZE_MAX + 1).read_to_end(&mut text);
         read.map_err(unreadable)?;
-        let damaged = |why| KubeconfigError::Damaged {
+        let invalid = |why| KubeconfigError::Damaged {
             path: path.to_owned(),
             why,
         };
         if text.len() as u64 > SIZE_MAX {
-            return Err(damaged(format!("the file is larger than {SIZE_MAX} bytes")));
+            return Err(invalid(format!("the file is larger than {SIZE_MAX} bytes")));
         }
         let folder = std::path::absolute(path).map_err(unreadable)?;
         let folder = folder.parent().unwrap_or(Path::new("/"));
-        let text = decoded(&text).map_err(damaged)?;
-        Self::parse(&text, folder).map_err(damaged)
+        let text = decoded(&text).map_err(invalid)?;
+        Self::parse(&text, folder).map_err(invalid)
     }
 
     /// Parses the first YAML document, resolving its paths against `folder`.
@@ -142,12 +142,12 @@ impl Kubeconfig {
             _ => return Err("the document must be a map".to_owned()),
         };
         for (key, expected) in [("kind", "Config"), ("apiVersion", "v1")] {
-            let said = text_of(document.get(key), key)?;
-            if !said.is_empty() && said != expected {
-                return Err(format!("{key} is {said:?}, expected {expected}"));
+            let value = string_value(document.get(key), key)?;
+            if !value.is_empty() && value != expected {
+                return Err(format!("{key} is {value:?}, expected {expected}"));
             }
         }
-        let current = text_of(document.get("current-context"), "current-context")?;
+        let current = string_value(document.get("current-context"), "current-context")?;
         let mut read = Self {
             clusters: entries(&document, "clusters", "cluster")?,
             users: entries(&document, "users", "user")?,
@@ -230,7 +230,7 @@ fn decoded(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Returns a value as a string, which is empty if the value is absent.
-fn text_of<'a>(value: Option<&'a Value>, what: &str) -> Result<&'a str, String> {
+fn string_value<'a>(value: Option<&'a Value>, what: &str) -> Result<&'a str, String> {
     match value {
         None | Some(Value::Null) => Ok(""),
         Some(Value::String(text)) => Ok(text),
@@ -251,13 +251,13 @@ fn entries<T: DeserializeOwned>(
     };
     let mut found = BTreeMap::new();
     for entry in entries {
-        let name = text_of(entry.get("name"), &format!("a name in {list}"))?;
-        let said = match entry.get(field) {
+        let name = string_value(entry.get("name"), &format!("a name in {list}"))?;
+        let value = match entry.get(field) {
             None | Some(Value::Null) => Map::new(),
-            Some(Value::Object(said)) => said.clone(),
+            Some(Value::Object(value)) => value.clone(),
             Some(_) => return Err(format!("{field} {name} must be a map")),
         };
-        let read = serde_json::from_value(Value::Object(as_kube_has_it(field, said)));
+        let read = serde_json::from_value(Value::Object(normalize(field, value)));
         let read = read.map_err(|error| format!("{field} {name}: {error}"))?;
         if found.insert(name.to_owned(), read).is_some() {
             return Err(format!("{list} has two entries named {name}"));
@@ -270,7 +270,7 @@ fn entries<T: DeserializeOwned>(
 ///
 /// Removes empty strings, which kubectl treats as unset and kube as values. Removes the line breaks
 /// that `base64` inserts and kubectl skips. Adds the fields that only kube requires.
-fn as_kube_has_it(field: &str, mut said: Map<String, Value>) -> Map<String, Value> {
+fn normalize(field: &str, mut said: Map<String, Value>) -> Map<String, Value> {
     let is_empty = |value: &Value| value.is_null() || value.as_str().is_some_and(str::is_empty);
     for (_, value) in said.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
         if let Value::String(encoded) = value {

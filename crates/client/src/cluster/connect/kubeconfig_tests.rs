@@ -99,8 +99,8 @@ fn the_first_file_wins_for_each_entry() {
     let first = "users: [{name: u, user: {token: first}}]\ncurrent-context: ''";
     let merged = parse(first).unwrap().or(parse(ONE).unwrap());
     let config = merged.configuration(None).unwrap();
-    let shown = serde_json::to_value(&config.auth_info).unwrap();
-    assert_eq!(shown["token"], "first");
+    let serialized = serde_json::to_value(&config.auth_info).unwrap();
+    assert_eq!(serialized["token"], "first");
     assert_eq!(config.default_namespace, "team");
 }
 

@@ -25,8 +25,8 @@ use kube::{Client, Config};
 
 use super::ServerClock;
 use crate::data::ConnectError;
-pub(crate) use credentials::{BeforeRenewal, Proof};
-pub(crate) use door::Door;
+pub(crate) use credentials::{BeforeRenewal, CachedCredentials};
+pub(crate) use door::AuthClient;
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
 /// from the pod that this process runs in.
@@ -67,7 +67,7 @@ pub async fn configuration_of(
 /// Also returns a clock that tracks the server's time from its responses.
 pub async fn connect() -> Result<(Client, ServerClock), ConnectError> {
     let config = configuration().await?;
-    obtained(&config).await?;
+    wait_for_credentials(&config).await?;
     connect_with(config)
 }
 
@@ -87,7 +87,7 @@ pub async fn connect_within(
     config: Config,
     answers_within: Duration,
 ) -> Result<(Client, ServerClock), ConnectError> {
-    obtained(&config).await?;
+    wait_for_credentials(&config).await?;
     let (client, clock, _) = open(config, Some(answers_within))?;
     Ok((client, clock))
 }
@@ -99,10 +99,10 @@ pub fn plugin_of(config: &Config) -> Option<&str> {
 }
 
 /// Waits for the credentials of this configuration, so that [`connect_with`] does not block.
-pub(crate) async fn obtained(config: &Config) -> Result<(), ConnectError> {
+pub(crate) async fn wait_for_credentials(config: &Config) -> Result<(), ConnectError> {
     if config.auth_info.exec.is_some() {
         credentials::Credentials::of(&config.auth_info)
-            .obtained()
+            .wait_ready()
             .await?;
     }
     Ok(())
@@ -111,21 +111,21 @@ pub(crate) async fn obtained(config: &Config) -> Result<(), ConnectError> {
 /// Connects, with an optional timeout for receiving response headers.
 pub(crate) fn open(
     config: Config,
-    answers_within: Option<Duration>,
-) -> Result<(Client, ServerClock, Arc<Door>), ConnectError> {
+    response_timeout: Option<Duration>,
+) -> Result<(Client, ServerClock, Arc<AuthClient>), ConnectError> {
     let credentials = credentials::Credentials::of(&config.auth_info);
     credentials.ready()?;
     let namespace = config.default_namespace.clone();
-    let door = Door::open(config, credentials, answers_within)?;
+    let auth = AuthClient::open(config, credentials, response_timeout)?;
     let clock = ServerClock::default();
-    let (way, listener) = (Arc::clone(&door), clock.clone());
+    let (service_auth, listener) = (Arc::clone(&auth), clock.clone());
     let service = tower::service_fn(move |request| {
-        let (door, listener) = (Arc::clone(&way), listener.clone());
+        let (auth, listener) = (Arc::clone(&service_auth), listener.clone());
         async move {
-            let answer = door.send(request).await?;
-            listener.hear(answer.headers());
-            Ok::<_, tower::BoxError>(answer)
+            let response = auth.send(request).await?;
+            listener.observe(response.headers());
+            Ok::<_, tower::BoxError>(response)
         }
     });
-    Ok((Client::new(service, namespace), clock, door))
+    Ok((Client::new(service, namespace), clock, auth))
 }

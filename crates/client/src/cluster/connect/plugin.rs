@@ -14,15 +14,15 @@ use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
 /// Maximum output size in bytes. A token or certificate needs a few thousand.
-const ANSWER_MAX: u64 = 1024 * 1024;
+const OUTPUT_MAX: u64 = 1024 * 1024;
 
 /// The signal number of SIGINT (Ctrl-C).
 #[cfg(unix)]
-const INTERRUPTED: i32 = 2;
+const SIGINT: i32 = 2;
 /// Grace period before an interrupted plugin is reported as failed. Ctrl-C reaches this process
 /// too, and should terminate it first.
 #[cfg(unix)]
-const FOR_A_SIGNAL: Duration = Duration::from_millis(500);
+const SIGINT_GRACE: Duration = Duration::from_millis(500);
 
 /// An error running a credential plugin.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub(super) enum PluginError {
     #[error("{program} failed ({status})")]
     Failed { program: String, status: ExitStatus },
     #[error("{program} returned invalid output: {why}")]
-    Answer { program: String, why: String },
+    InvalidOutput { program: String, why: String },
     #[error("{0} requires interactive input, but standard input is not a terminal")]
     NoTerminal(String),
 }
@@ -45,7 +45,7 @@ pub(super) enum PluginError {
 /// The credentials that a plugin returns.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Given {
+pub(super) struct PluginCredentials {
     pub(super) token: Option<String>,
     pub(super) client_certificate_data: Option<String>,
     pub(super) client_key_data: Option<String>,
@@ -54,15 +54,18 @@ pub(super) struct Given {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct PluginOutput {
     #[serde(default)]
     api_version: String,
-    status: Option<Given>,
+    status: Option<PluginCredentials>,
 }
 
 /// Runs the plugin, letting it prompt on the terminal if `may_prompt` is set. Dropping the future
 /// kills the plugin.
-pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, PluginError> {
+pub(super) async fn run(
+    exec: &ExecConfig,
+    may_prompt: bool,
+) -> Result<PluginCredentials, PluginError> {
     let program = exec.command.clone().unwrap_or_default();
     let is_terminal = io::stdin().is_terminal();
     let interactive = match exec.interactive_mode {
@@ -71,7 +74,7 @@ pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, Plugi
             return Err(PluginError::NoTerminal(program));
         }
         Some(ExecInteractiveMode::Always) => true,
-        Some(ExecInteractiveMode::IfAvailable) | None => is_terminal && may_ask,
+        Some(ExecInteractiveMode::IfAvailable) | None => is_terminal && may_prompt,
     };
     let hint = match exec.install_hint.as_deref() {
         None | Some("") => String::new(),
@@ -84,10 +87,10 @@ pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, Plugi
     };
     let mut command = command(exec, interactive);
     let mut child = command.spawn().map_err(start)?;
-    let mut said = Vec::new();
+    let mut stdout = Vec::new();
     if let Some(output) = child.stdout.take() {
-        let mut output = output.take(ANSWER_MAX);
-        output.read_to_end(&mut said).await.map_err(start)?;
+        let mut output = output.take(OUTPUT_MAX);
+        output.read_to_end(&mut stdout).await.map_err(start)?;
     }
     // `wait` fails if another part of this process has already reaped the child. In that case only
     // the output counts.
@@ -95,13 +98,13 @@ pub(super) async fn run(exec: &ExecConfig, may_ask: bool) -> Result<Given, Plugi
         && !status.success()
     {
         #[cfg(unix)]
-        if std::os::unix::process::ExitStatusExt::signal(&status) == Some(INTERRUPTED) {
-            tokio::time::sleep(FOR_A_SIGNAL).await;
+        if std::os::unix::process::ExitStatusExt::signal(&status) == Some(SIGINT) {
+            tokio::time::sleep(SIGINT_GRACE).await;
         }
         return Err(PluginError::Failed { program, status });
     }
     let version = exec.api_version.as_deref().unwrap_or_default();
-    understand(&said, version).map_err(|why| PluginError::Answer { program, why })
+    parse_output(&stdout, version).map_err(|why| PluginError::InvalidOutput { program, why })
 }
 
 fn command(exec: &ExecConfig, interactive: bool) -> Command {
@@ -136,31 +139,34 @@ fn command(exec: &ExecConfig, interactive: bool) -> Command {
 }
 
 /// Parses and validates a plugin's output.
-fn understand(said: &[u8], version: &str) -> Result<Given, String> {
+fn parse_output(stdout: &[u8], version: &str) -> Result<PluginCredentials, String> {
     // JSON is valid YAML, and some plugins write YAML.
-    let answer: Answer = serde_yaml::from_slice(said).map_err(|error| error.to_string())?;
-    if answer.api_version != version {
+    let output: PluginOutput = serde_yaml::from_slice(stdout).map_err(|error| error.to_string())?;
+    if output.api_version != version {
         return Err(format!(
             "apiVersion is \"{}\", but the kubeconfig specifies {version}",
-            answer.api_version
+            output.api_version
         ));
     }
-    let mut given = answer.status.ok_or("no status field")?;
+    let mut credentials = output.status.ok_or("no status field")?;
     for text in [
-        &mut given.token,
-        &mut given.client_certificate_data,
-        &mut given.client_key_data,
+        &mut credentials.token,
+        &mut credentials.client_certificate_data,
+        &mut credentials.client_key_data,
     ] {
         *text = text.take().filter(|text| !text.is_empty());
     }
-    match (&given.client_certificate_data, &given.client_key_data) {
+    match (
+        &credentials.client_certificate_data,
+        &credentials.client_key_data,
+    ) {
         (Some(_), None) | (None, Some(_)) => {
             Err("a client certificate and key must be provided together".to_owned())
         }
-        (None, None) if given.token.is_none() => {
+        (None, None) if credentials.token.is_none() => {
             Err("neither a token nor a certificate was provided".to_owned())
         }
-        _ => Ok(given),
+        _ => Ok(credentials),
     }
 }
 
@@ -170,30 +176,30 @@ mod tests {
 
     const VERSION: &str = "client.authentication.k8s.io/v1";
 
-    fn answer(status: &str) -> String {
+    fn output(status: &str) -> String {
         format!(r#"{{"kind": "ExecCredential", "apiVersion": "{VERSION}", "status": {status}}}"#)
     }
 
     #[test]
     fn answers_are_understood_as_client_go_does() {
         let until = r#"{"token": "a", "expirationTimestamp": "2026-12-22T15:00:00Z"}"#;
-        let given = understand(answer(until).as_bytes(), VERSION).unwrap();
-        assert_eq!(given.token.as_deref(), Some("a"));
-        assert!(given.expiration_timestamp.is_some());
+        let credentials = parse_output(output(until).as_bytes(), VERSION).unwrap();
+        assert_eq!(credentials.token.as_deref(), Some("a"));
+        assert!(credentials.expiration_timestamp.is_some());
         let yaml = format!("apiVersion: {VERSION}\nstatus:\n  token: b\n");
-        assert!(understand(yaml.as_bytes(), VERSION).is_ok());
-        for (said, why) in [
+        assert!(parse_output(yaml.as_bytes(), VERSION).is_ok());
+        for (stdout, why) in [
             ("hello".to_owned(), "invalid type"),
-            (answer("null"), "no status"),
-            (answer(r#"{"token": ""}"#), "neither a token"),
+            (output("null"), "no status"),
+            (output(r#"{"token": ""}"#), "neither a token"),
             (
-                answer(r#"{"clientKeyData": "a"}"#),
+                output(r#"{"clientKeyData": "a"}"#),
                 "must be provided together",
             ),
-            (answer(until).replace("/v1", "/v1beta1"), "v1beta1"),
+            (output(until).replace("/v1", "/v1beta1"), "v1beta1"),
         ] {
-            let error = understand(said.as_bytes(), VERSION).unwrap_err();
-            assert!(error.contains(why), "{said}: {error}");
+            let error = parse_output(stdout.as_bytes(), VERSION).unwrap_err();
+            assert!(error.contains(why), "{stdout}: {error}");
         }
     }
 
@@ -207,8 +213,8 @@ mod tests {
             "env": [{"name": "FOO", "value": "bar"}],
         }))
         .unwrap();
-        let told = run(&exec, true).await.unwrap().token.unwrap();
-        let (foo, info) = told.split_once(' ').unwrap();
+        let token = run(&exec, true).await.unwrap().token.unwrap();
+        let (foo, info) = token.split_once(' ').unwrap();
         let info: serde_json::Value = serde_json::from_str(info).unwrap();
         assert_eq!(foo, "bar");
         assert_eq!(info["spec"]["interactive"], false);

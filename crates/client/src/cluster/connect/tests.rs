@@ -18,14 +18,14 @@ const SOON: Duration = Duration::from_secs(30);
 #[derive(Default)]
 struct Server {
     token: Mutex<String>,
-    refused: AtomicUsize,
+    rejected: AtomicUsize,
 }
 
 impl Server {
     async fn start(token: &str) -> (Arc<Self>, Config) {
         let server = Arc::new(Self {
             token: Mutex::new(token.to_owned()),
-            refused: AtomicUsize::new(0),
+            rejected: AtomicUsize::new(0),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -39,40 +39,40 @@ impl Server {
     }
 
     async fn serve(self: Arc<Self>, mut connection: tokio::net::TcpStream) {
-        let mut asked = Vec::new();
+        let mut request = Vec::new();
         while connection
-            .read_buf(&mut asked)
+            .read_buf(&mut request)
             .await
             .is_ok_and(|read| read > 0)
         {
-            let text = String::from_utf8_lossy(&asked).to_lowercase();
+            let text = String::from_utf8_lossy(&request).to_lowercase();
             if !text.ends_with("\r\n\r\n") {
                 continue;
             }
-            asked.clear();
+            request.clear();
             let expected = format!("authorization: bearer {}\r\n", self.token.lock().unwrap());
             let (status, body) = match text.contains(&expected) {
                 true => ("200 OK", r#"{"major": "1", "minor": "36"}"#.to_owned()),
                 false => {
-                    self.refused.fetch_add(1, Ordering::Relaxed);
+                    self.rejected.fetch_add(1, Ordering::Relaxed);
                     let status = json!({"kind": "Status", "status": "Failure", "code": 401, "reason": "Unauthorized"});
                     ("401 Unauthorized", status.to_string())
                 }
             };
             let length = body.len();
-            let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
-            if connection.write_all(answer.as_bytes()).await.is_err() {
+            let response = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+            if connection.write_all(response.as_bytes()).await.is_err() {
                 return;
             }
         }
     }
 
-    fn wants(&self, token: &str) {
+    fn expect_token(&self, token: &str) {
         token.clone_into(&mut self.token.lock().unwrap());
     }
 
-    fn refused(&self) -> usize {
-        self.refused.load(Ordering::Relaxed)
+    fn rejected(&self) -> usize {
+        self.rejected.load(Ordering::Relaxed)
     }
 }
 
@@ -84,10 +84,10 @@ struct Plugin {
 impl Plugin {
     /// `status` is a command that prints extra status fields. `delay` is a command that runs before
     /// any output.
-    fn new(status: &str, pause: &str) -> Self {
+    fn new(status: &str, delay: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let script = format!(
-            r#"echo >> "$1/runs"; {pause}; n=$(wc -l < "$1/runs" | tr -d ' '); printf '
+            r#"echo >> "$1/runs"; {delay}; n=$(wc -l < "$1/runs" | tr -d ' '); printf '
 apiVersion: client.authentication.k8s.io/v1
 status:
   token: token-%s
@@ -112,11 +112,11 @@ status:
     }
 }
 
-fn user(said: Value) -> AuthInfo {
-    serde_json::from_value(said).unwrap()
+fn user(value: Value) -> AuthInfo {
+    serde_json::from_value(value).unwrap()
 }
 
-async fn ask(client: &Client) -> Result<(), String> {
+async fn get_version(client: &Client) -> Result<(), String> {
     let version = client.apiserver_version().await;
     version.map(drop).map_err(|error| error.to_string())
 }
@@ -129,21 +129,24 @@ async fn a_plugin_runs_once_for_all_connections_and_again_when_its_answer_is_ref
     let (one, _) = connect_with(config.clone()).unwrap();
     let (other, clock) = connect_with(config).unwrap();
     for client in [&one, &other, &one] {
-        ask(client).await.unwrap();
+        get_version(client).await.unwrap();
     }
-    assert_eq!((plugin.runs(), server.refused(), clock.micros()), (1, 0, 0));
+    assert_eq!(
+        (plugin.runs(), server.rejected(), clock.micros()),
+        (1, 0, 0)
+    );
 
-    server.wants("token-2");
-    let asked = [&one, &other, &one, &other].map(ask);
-    let answers = futures::future::join_all(asked).await;
-    assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+    server.expect_token("token-2");
+    let requests = [&one, &other, &one, &other].map(get_version);
+    let responses = futures::future::join_all(requests).await;
+    assert!(responses.iter().all(Result::is_ok), "{responses:?}");
     assert_eq!(plugin.runs(), 2);
 
     // A request fails if even fresh credentials are rejected, and the plugin is not rerun in a
     // loop.
-    server.wants("another");
-    assert!(ask(&one).await.is_err());
-    assert!(ask(&one).await.is_err());
+    server.expect_token("another");
+    assert!(get_version(&one).await.is_err());
+    assert!(get_version(&one).await.is_err());
     assert!(plugin.runs() <= 4, "{}", plugin.runs());
 }
 
@@ -155,17 +158,17 @@ async fn credentials_are_renewed_before_they_expire_without_blocking_requests() 
     let plugin = Plugin::new(until, r#"[ $(wc -l < "$1/runs") = 1 ] || sleep 1"#);
     config.auth_info = plugin.user();
     let (client, _) = connect_with(config).unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     while plugin.runs() < 2 {
-        assert!(begun.elapsed() < SOON);
-        let asked = Instant::now();
-        ask(&client).await.unwrap();
-        assert!(asked.elapsed() < Duration::from_millis(800));
+        assert!(started.elapsed() < SOON);
+        let sent_at = Instant::now();
+        get_version(&client).await.unwrap();
+        assert!(sent_at.elapsed() < Duration::from_millis(800));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert!(begun.elapsed() < Duration::from_secs(6));
-    server.wants("token-2");
-    ask(&client).await.unwrap();
+    assert!(started.elapsed() < Duration::from_secs(6));
+    server.expect_token("token-2");
+    get_version(&client).await.unwrap();
 }
 
 #[tokio::test]
@@ -175,11 +178,11 @@ async fn a_token_file_that_was_replaced_is_read_again() {
     std::fs::write(file.path(), "first\n").unwrap();
     config.auth_info = user(json!({"tokenFile": file.path()}));
     let (client, _) = connect_with(config).unwrap();
-    ask(&client).await.unwrap();
-    server.wants("second");
+    get_version(&client).await.unwrap();
+    server.expect_token("second");
     std::fs::write(file.path(), "second\n").unwrap();
-    ask(&client).await.unwrap();
-    assert_eq!(server.refused(), 1);
+    get_version(&client).await.unwrap();
+    assert_eq!(server.rejected(), 1);
 }
 
 #[tokio::test]
@@ -195,7 +198,7 @@ async fn connecting_fails_if_the_plugin_fails() {
         error.contains("credential plugin") && error.contains("none"),
         "{error}"
     );
-    assert!(obtained(&config).await.is_err());
+    assert!(wait_for_credentials(&config).await.is_err());
 }
 
 #[test]
@@ -216,7 +219,7 @@ async fn a_request_fails_in_time_if_the_server_does_not_answer() {
     let (client, _) = connect_within(config, Duration::from_millis(200))
         .await
         .unwrap();
-    let error = tokio::time::timeout(SOON, ask(&client))
+    let error = tokio::time::timeout(SOON, get_version(&client))
         .await
         .unwrap()
         .unwrap_err();

@@ -63,8 +63,8 @@ pub(super) fn configuration(cluster: &Cluster, user: AuthInfo) -> Result<Config,
     if let Some(exec) = &mut config.auth_info.exec
         && exec.provide_cluster_info
     {
-        let shown = ExecAuthCluster::try_from(cluster).map_err(|error| error.to_string())?;
-        exec.cluster = Some(shown);
+        let cluster_info = ExecAuthCluster::try_from(cluster).map_err(|error| error.to_string())?;
+        exec.cluster = Some(cluster_info);
     }
     Ok(config)
 }
@@ -120,31 +120,31 @@ fn proxy_of_environment(
     server: &Uri,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Option<Uri>, String> {
-    let said = |name: &str| {
+    let lookup = |name: &str| {
         // As in Go, an empty variable does not hide the lower-case one.
         let non_empty = |name: &str| variable(name).filter(|text| !text.is_empty());
         non_empty(name).or_else(|| non_empty(&name.to_lowercase()))
     };
     let named = match server.scheme_str() {
-        Some("https") => said("HTTPS_PROXY"),
-        _ => said("HTTP_PROXY"),
+        Some("https") => lookup("HTTPS_PROXY"),
+        _ => lookup("HTTP_PROXY"),
     };
     let host = server.host().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    let is_here = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
-    let Some(proxy) = named.filter(|_| !is_here) else {
+    let is_local = host == "localhost" || address.is_ok_and(|it| it.is_loopback());
+    let Some(proxy) = named.filter(|_| !is_local) else {
         return Ok(None);
     };
-    let excepted = said("NO_PROXY").unwrap_or_default();
+    let no_proxy = lookup("NO_PROXY").unwrap_or_default();
     // The matcher applies `*` to host names only; Go applies it to IP addresses too.
-    if excepted.split(',').any(|it| it.trim() == "*") {
+    if no_proxy.split(',').any(|it| it.trim() == "*") {
         return Ok(None);
     }
-    let excepted = excepted
+    let no_proxy = no_proxy
         .split(',')
-        .filter_map(|it| exception(it.trim(), server));
-    let excepted = excepted.collect::<Vec<_>>().join(",");
-    let rules = Matcher::builder().all(proxy.as_str()).no(excepted).build();
+        .filter_map(|it| no_proxy_entry(it.trim(), server));
+    let no_proxy = no_proxy.collect::<Vec<_>>().join(",");
+    let rules = Matcher::builder().all(proxy.as_str()).no(no_proxy).build();
     if rules.intercept(server).is_none() {
         return Ok(None);
     }
@@ -156,7 +156,7 @@ fn proxy_of_environment(
 
 /// Converts a `NO_PROXY` entry for the matcher by stripping a leading `*` and the port. Returns
 /// `None` if the entry is for a port other than the server's.
-fn exception<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
+fn no_proxy_entry<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     let domain = entry.strip_prefix('*').filter(|rest| rest.starts_with('.'));
     let entry = domain.unwrap_or(entry);
     // Colons in an IPv6 address do not introduce a port unless the address is in brackets.
@@ -164,41 +164,41 @@ fn exception<'a>(entry: &'a str, server: &Uri) -> Option<&'a str> {
     let Some((host, port)) = entry.rsplit_once(':').filter(|_| !is_address) else {
         return Some(entry);
     };
-    let usual = if server.scheme_str() == Some("http") {
+    let default_port = if server.scheme_str() == Some("http") {
         80
     } else {
         443
     };
-    let of_server = server.port_u16().unwrap_or(usual);
-    (port.parse() == Ok(of_server)).then(|| host.trim_matches(['[', ']']))
+    let server_port = server.port_u16().unwrap_or(default_port);
+    (port.parse() == Ok(server_port)).then(|| host.trim_matches(['[', ']']))
 }
 
 /// Rejects a user that kubectl would reject.
 fn check(user: &AuthInfo) -> Result<(), String> {
-    let refused = |why: &str| Err(why.to_owned());
+    let reject = |why: &str| Err(why.to_owned());
     let (certificate, key) = (&user.client_certificate, &user.client_key);
     let (certificate_data, key_data) = (&user.client_certificate_data, &user.client_key_data);
     let has_certificate = certificate.is_some() || certificate_data.is_some();
     let groups = user.impersonate_groups.iter().flatten().count();
     let extra = user.impersonate_user_extra.iter().flatten().count();
-    let acts_as_more = user.impersonate_uid.is_some() || groups > 0 || extra > 0;
+    let has_impersonation_details = user.impersonate_uid.is_some() || groups > 0 || extra > 0;
     if has_certificate && key.is_none() && key_data.is_none() {
-        return refused("the user has a client certificate without a key");
+        return reject("the user has a client certificate without a key");
     }
     if certificate.is_some() && certificate_data.is_some() {
-        return refused("client-certificate and client-certificate-data are mutually exclusive");
+        return reject("client-certificate and client-certificate-data are mutually exclusive");
     }
     if has_certificate && key.is_some() && key_data.is_some() {
-        return refused("client-key and client-key-data are mutually exclusive");
+        return reject("client-key and client-key-data are mutually exclusive");
     }
     if user.token.is_some() && (user.username.is_some() || user.password.is_some()) {
-        return refused("the user has both a token and a password");
+        return reject("the user has both a token and a password");
     }
-    if acts_as_more && user.impersonate.is_none() {
-        return refused("as-uid, as-groups and as-user-extra require `as`");
+    if has_impersonation_details && user.impersonate.is_none() {
+        return reject("as-uid, as-groups and as-user-extra require `as`");
     }
     if user.exec.is_some() && user.auth_provider.is_some() {
-        return refused("exec and auth-provider are mutually exclusive");
+        return reject("exec and auth-provider are mutually exclusive");
     }
     user.exec.as_ref().map_or(Ok(()), check_plugin)
 }
@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    fn made(cluster: Value, user: Value) -> Result<Config, String> {
+    fn build(cluster: Value, user: Value) -> Result<Config, String> {
         let cluster = serde_json::from_value(cluster).unwrap();
         configuration(&cluster, serde_json::from_value(user).unwrap())
     }
@@ -267,11 +267,11 @@ mod tests {
                 "has no name",
             ),
         ] {
-            let error = made(server.clone(), user).unwrap_err();
+            let error = build(server.clone(), user).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
-        assert!(made(server.clone(), plugin("v1beta1", json!({}))).is_ok());
-        assert!(made(server, plugin("v1", json!({"interactiveMode": "Never"}))).is_ok());
+        assert!(build(server.clone(), plugin("v1beta1", json!({}))).is_ok());
+        assert!(build(server, plugin("v1", json!({"interactiveMode": "Never"}))).is_ok());
         for (cluster, why) in [
             (json!({}), "no server"),
             (
@@ -291,7 +291,7 @@ mod tests {
                 "certificate-authority-data",
             ),
         ] {
-            let error = made(cluster, json!({})).unwrap_err();
+            let error = build(cluster, json!({})).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
     }
@@ -299,7 +299,8 @@ mod tests {
     #[test]
     fn no_credentials_are_sent_over_plain_http() {
         for server in ["http://127.0.0.1:8001", "127.0.0.1:8001"] {
-            let config = made(json!({"server": server}), json!({"token": "a", "as": "b"})).unwrap();
+            let config =
+                build(json!({"server": server}), json!({"token": "a", "as": "b"})).unwrap();
             assert_eq!(config.cluster_url, "http://127.0.0.1:8001/");
             assert!(config.auth_info.token.is_none());
             assert_eq!(config.auth_info.impersonate.as_deref(), Some("b"));
@@ -308,10 +309,10 @@ mod tests {
 
     #[test]
     fn a_proxy_of_the_environment_is_used_except_for_hosts_in_no_proxy() {
-        let proxy = |server: &'static str, excepted: &str| {
+        let proxy = |server: &'static str, no_proxy: &str| {
             let variable = |name: &str| match name {
                 "https_proxy" => Some("proxy.example:3128".to_owned()),
-                "NO_PROXY" => Some(excepted.to_owned()),
+                "NO_PROXY" => Some(no_proxy.to_owned()),
                 _ => None,
             };
             let proxy = proxy_of_environment(&Uri::from_static(server), &variable).unwrap();

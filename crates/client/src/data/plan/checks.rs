@@ -9,7 +9,7 @@ use sluice_api::key::{BadKey, Key, MAX_NAME_LENGTH, quoted};
 use crate::data::AcquireError;
 
 /// Suggests a valid key for a name such as `db_writes`.
-fn proposal(text: &str) -> String {
+fn suggestion(text: &str) -> String {
     let (namespace, key) = text
         .rsplit_once('/')
         .map_or((String::new(), text), |(it, key)| (format!("{it}/"), key));
@@ -20,11 +20,11 @@ fn proposal(text: &str) -> String {
 }
 
 pub(super) fn bad_key(what: &str, text: &str, why: &BadKey) -> AcquireError {
-    let proposal = match why {
-        BadKey::Character { .. } | BadKey::Punctuation { .. } => proposal(text),
+    let suggestion = match why {
+        BadKey::Character { .. } | BadKey::Punctuation { .. } => suggestion(text),
         _ => String::new(),
     };
-    invalid(format!("{what} {}: {why}{proposal}", quoted(text)))
+    invalid(format!("{what} {}: {why}{suggestion}", quoted(text)))
 }
 
 /// Rounds up to whole seconds.

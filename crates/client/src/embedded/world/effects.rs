@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::World;
+use super::EmbeddedServer;
 use crate::data::Loss;
 use sluice_core::{
     ChildWrite, ClaimAction, ClaimPhase, Command, Effect, Found, PatchOutcome, RequestAction,
@@ -12,41 +12,41 @@ use sluice_core::{
 
 /// How long the effects of a release may be deferred while no request is waiting. The next
 /// acquisition often arrives sooner, and then shares a write with the release.
-const PUT_OFF: Span = Span(5);
+const DEFER_MAX: Span = Span(5);
 
-impl World {
+impl EmbeddedServer {
     /// Defers the ledger's effects briefly, unless a request is waiting.
-    pub(in crate::embedded) fn settle_soon(&mut self) {
-        if self.waits == 0 {
-            let latest = self.now.tick.after(PUT_OFF);
-            self.put_off.get_or_insert(latest);
+    pub(in crate::embedded) fn flush_soon(&mut self) {
+        if self.pending == 0 {
+            let latest = self.now.tick.after(DEFER_MAX);
+            self.flush_at.get_or_insert(latest);
         } else {
-            self.settle();
+            self.flush();
         }
     }
 
     /// Returns whether effects have been deferred.
-    pub(in crate::embedded) fn is_put_off(&self) -> bool {
-        self.put_off.is_some()
+    pub(in crate::embedded) fn has_deferred(&self) -> bool {
+        self.flush_at.is_some()
     }
 
     /// Applies all pending effects of the ledger.
-    pub(in crate::embedded) fn settle(&mut self) {
-        self.put_off = None;
+    pub(in crate::embedded) fn flush(&mut self) {
+        self.flush_at = None;
         while let Some(effect) = self.ledger.poll_effect() {
-            self.carry_out(effect);
+            self.apply_effect(effect);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
-        let answer = match effect {
+    fn apply_effect(&mut self, effect: Effect) {
+        let response = match effect {
             Effect::WriteStatus(write) => self.write_status(*write),
             Effect::Patch(patch) => self.patch(*patch),
             Effect::DeleteClaim(deletion) => {
                 let same = self
-                    .rows
+                    .claims
                     .get(&deletion.uid)
-                    .is_none_or(|row| row.view.version == deletion.version);
+                    .is_none_or(|stored| stored.view.version == deletion.version);
                 let outcome = if same {
                     self.remove(&deletion.uid);
                     PatchOutcome::Gone
@@ -65,12 +65,16 @@ impl World {
                 Command::LimitRead { limit, found }
             }
             Effect::ReadRequest { uid, .. } => {
-                let found = self.rows.get(&uid).map(|row| row.view.clone());
+                let found = self.claims.get(&uid).map(|stored| stored.view.clone());
                 let found = found.map_or(Found::Absent, |it| Found::Present(Box::new(it)));
                 Command::RequestRead { uid, found }
             }
             Effect::ListRequests { ticket } => {
-                let listed = self.rows.values().map(|row| row.view.clone()).collect();
+                let listed = self
+                    .claims
+                    .values()
+                    .map(|stored| stored.view.clone())
+                    .collect();
                 Command::RequestsListed {
                     ticket,
                     listed: Some(listed),
@@ -88,17 +92,20 @@ impl World {
             },
             Effect::Event(_) | Effect::DescribeLimit(_) => return,
         };
-        self.ledger.handle(self.now, answer);
+        self.ledger.handle(self.now, response);
     }
 
     fn write_status(&mut self, write: StatusWrite) -> Command {
         let version = self.next_version();
         let (limit, batch) = (write.limit.clone(), write.batch.clone());
-        let old = self.limits.get(&limit).filter(|_| self.has_minutes());
+        let old = self
+            .limits
+            .get(&limit)
+            .filter(|_| self.has_per_minute_limits());
         let old = old.and_then(|limit| limit.status.read().cloned());
         let outcome = server::write_status(self.limits.get_mut(&limit), write, version);
         if let Some(old) = old {
-            self.note_minute(&limit, &old);
+            self.record_minute(&limit, &old);
         }
         Command::StatusWritten {
             limit,
@@ -111,25 +118,25 @@ impl World {
         let kind = patch.kind();
         let ahead = self.ledger.ahead_for(&patch);
         let version = self.next_version();
-        let outcome = match (self.rows.get_mut(&patch.uid), patch.action) {
+        let outcome = match (self.claims.get_mut(&patch.uid), patch.action) {
             (None, _) => PatchOutcome::Gone,
-            (Some(row), RequestAction::Claim(action)) => {
+            (Some(stored), RequestAction::Claim(action)) => {
                 let revokes = matches!(action, ClaimAction::Revoke { .. });
                 let refuses = matches!(action, ClaimAction::Refuse { .. });
-                let waited = row.phase() == ClaimPhase::Pending;
-                if row.apply(action) {
+                let was_pending = stored.phase() == ClaimPhase::Pending;
+                if stored.apply(action) {
                     if refuses {
-                        row.ahead = ahead;
+                        stored.ahead = ahead;
                     }
-                    let ends = waited && row.phase() != ClaimPhase::Pending;
-                    self.waits = self.waits.saturating_sub(usize::from(ends));
-                    row.view.version = version;
-                    self.sessions.note(row);
-                    if revokes && let Some(holder) = &row.holder {
-                        let loss = Loss::Revoked(format!("{}: {}", row.reason, row.message));
+                    let leaves_queue = was_pending && stored.phase() != ClaimPhase::Pending;
+                    self.pending = self.pending.saturating_sub(usize::from(leaves_queue));
+                    stored.view.version = version;
+                    self.sessions.record_change(stored);
+                    if revokes && let Some(holder) = &stored.holder {
+                        let loss = Loss::Revoked(format!("{}: {}", stored.reason, stored.message));
                         self.losses.push((Arc::clone(holder), loss));
                     }
-                    PatchOutcome::Applied(Box::new(row.view.clone()))
+                    PatchOutcome::Applied(Box::new(stored.view.clone()))
                 } else {
                     PatchOutcome::Refused("a test operation in the patch failed".to_owned())
                 }

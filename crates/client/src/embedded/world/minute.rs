@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::World;
+use super::EmbeddedServer;
 use crate::store::{Pace, Take};
 use sluice_core::{
     Command, Decay, Lease, Level, LimitKey, LimitObject, LimitState, Parsed, Span, Tick, Units,
@@ -23,15 +23,15 @@ const MINUTE: Span = Span(60_001);
 
 /// The state of all per-minute limits.
 #[derive(Debug, Default)]
-pub(super) struct Minutes {
+pub(super) struct PerMinuteLimits {
     /// The maximum request size for each limit or family.
     most: BTreeMap<LimitKey, u32>,
-    pauses: BTreeMap<LimitKey, Pause>,
+    gaps: BTreeMap<LimitKey, IdleGap>,
 }
 
 /// The idle periods of a limit.
 #[derive(Clone, Copy, Debug)]
-struct Pause {
+struct IdleGap {
     /// When all used slots will have refilled.
     empty_at: Tick,
     /// How long the limit had been idle when slots were last taken. `None` means since its
@@ -56,13 +56,13 @@ impl Rate {
     }
 
     /// Returns how long `slots` take to refill.
-    fn time(self, slots: Units) -> Span {
+    fn refill_time(self, slots: Units) -> Span {
         let parts = slots.saturating_mul(self.decay.period.0);
         Span(parts.div_ceil(u64::from(self.decay.slots).max(1)))
     }
 
     /// Returns the slots that are admitted with a request. The remainder is earlier debt.
-    fn through(self, take: &Take) -> Units {
+    fn admitted(self, take: &Take) -> Units {
         let (named, slots) = (Units::from(take.named), Units::from(take.slots));
         named.max(self.slots).min(slots)
     }
@@ -70,22 +70,24 @@ impl Rate {
     /// Returns how long a request must wait after taking the whole burst of a limit that had been
     /// idle for `empty`.
     fn wait(self, take: &Take, empty: Option<Span>) -> Span {
-        let through = self.through(take);
-        let pause = self.time(through.saturating_sub(self.slots)).min(MINUTE);
-        let pause = empty.map_or(Span(0), |empty| pause.minus(empty));
-        let owed = Units::from(take.slots).saturating_sub(through);
-        pause.plus(self.time(owed))
+        let admitted = self.admitted(take);
+        let gap = self
+            .refill_time(admitted.saturating_sub(self.slots))
+            .min(MINUTE);
+        let gap = empty.map_or(Span(0), |empty| gap.minus(empty));
+        let owed = Units::from(take.slots).saturating_sub(admitted);
+        gap.plus(self.refill_time(owed))
     }
 }
 
-impl Minutes {
+impl PerMinuteLimits {
     fn most(&self, limit: &LimitKey) -> Option<u32> {
         let family = || self.most.get(&limit.parent()?.0);
         self.most.get(limit).or_else(family).copied()
     }
 
     /// Records a new status of a limit.
-    fn note(
+    fn record(
         &mut self,
         limit: &LimitKey,
         rate: Rate,
@@ -98,52 +100,52 @@ impl Minutes {
         let used = new
             .units()
             .saturating_add(new.level.map_or(0, Level::slots));
-        let known = self.pauses.get(limit).copied();
+        let known = self.gaps.get(limit).copied();
         let before = match takes {
             true => known.map(|known| now.since(known.empty_at)),
             false => known.and_then(|known| known.before),
         };
         if used > 0 {
-            let empty_at = now.after(rate.time(used));
-            self.pauses
-                .insert(limit.clone(), Pause { empty_at, before });
+            let empty_at = now.after(rate.refill_time(used));
+            self.gaps
+                .insert(limit.clone(), IdleGap { empty_at, before });
         }
     }
 }
 
-impl World {
+impl EmbeddedServer {
     /// Marks a limit as per-minute with this maximum request size, or as ordinary if `most` is
     /// `None`.
     pub(in crate::embedded) fn set_most(&mut self, limit: LimitKey, most: Option<u32>) {
         match most {
-            Some(most) => self.minutes.most.insert(limit, most),
-            None => self.minutes.most.remove(&limit),
+            Some(most) => self.per_minute.most.insert(limit, most),
+            None => self.per_minute.most.remove(&limit),
         };
     }
 
     /// Records the effect of a status write on a per-minute limit.
-    pub(super) fn note_minute(&mut self, limit: &LimitKey, old: &LimitState) {
+    pub(super) fn record_minute(&mut self, limit: &LimitKey, old: &LimitState) {
         let Some(object) = self.limits.get(limit) else {
             return;
         };
         if let (Some(rate), Some(new), Some(_)) = (
             Rate::of(object),
             object.status.read(),
-            self.minutes.most(limit),
+            self.per_minute.most(limit),
         ) {
-            self.minutes.note(limit, rate, old, new, self.now.tick);
+            self.per_minute.record(limit, rate, old, new, self.now.tick);
         }
     }
 
     /// Returns whether there are any per-minute limits.
-    pub(in crate::embedded) fn has_minutes(&self) -> bool {
-        !self.minutes.most.is_empty()
+    pub(in crate::embedded) fn has_per_minute_limits(&self) -> bool {
+        !self.per_minute.most.is_empty()
     }
 
     /// Returns the burst and maximum request size of a per-minute limit, or `None` for any other
     /// limit.
     pub(in crate::embedded) fn pace(&self, limit: &LimitKey) -> Option<Pace> {
-        let most = self.minutes.most(limit)?;
+        let most = self.per_minute.most(limit)?;
         let family = || self.limits.get(&limit.parent()?.0);
         let object = self.limits.get(limit).or_else(family)?;
         Some(Pace {
@@ -160,9 +162,9 @@ impl World {
             if Units::from(take.slots) <= rate.slots {
                 return None;
             }
-            let pause = self.minutes.pauses.get(limit);
-            let empty = pause.map(|pause| now.since(pause.empty_at));
-            let used = pause.map_or(Span(0), |pause| pause.empty_at.since(now));
+            let gap = self.per_minute.gaps.get(limit);
+            let empty = gap.map(|gap| now.since(gap.empty_at));
+            let used = gap.map_or(Span(0), |gap| gap.empty_at.since(now));
             Some(rate.wait(take, empty).plus(used))
         });
         waits.max().unwrap_or(Span(0))
@@ -172,10 +174,10 @@ impl World {
     /// until it is admitted.
     pub(in crate::embedded) fn let_through(&mut self, takes: &[(LimitKey, Take)]) -> Span {
         let rates = takes.iter().filter_map(|(limit, take)| {
-            self.minutes.most(limit)?;
+            self.per_minute.most(limit)?;
             let rate = Rate::of(self.limits.get(limit)?)?;
-            let before = self.minutes.pauses.get(limit);
-            let wait = rate.wait(take, before.and_then(|pause| pause.before));
+            let before = self.per_minute.gaps.get(limit);
+            let wait = rate.wait(take, before.and_then(|gap| gap.before));
             Some((limit, take, rate, wait))
         });
         let rates: Vec<_> = rates.collect();
@@ -183,16 +185,16 @@ impl World {
         let wait = wait.unwrap_or(Span(0));
         for (limit, take, rate, _) in rates {
             let taken = Units::from(take.slots).min(rate.slots);
-            let more = rate.through(take).saturating_sub(taken);
-            let back = u64::from(rate.decay.slots).saturating_mul(wait.0);
+            let more = rate.admitted(take).saturating_sub(taken);
+            let refilled = u64::from(rate.decay.slots).saturating_mul(wait.0);
             let parts = more.saturating_mul(rate.decay.period.0);
-            self.use_up(limit, rate, parts.saturating_add(back));
+            self.raise_level(limit, rate, parts.saturating_add(refilled));
         }
         wait
     }
 
     /// Raises the level of a limit, as an external status write would.
-    fn use_up(&mut self, limit: &LimitKey, rate: Rate, parts: u64) {
+    fn raise_level(&mut self, limit: &LimitKey, rate: Rate, parts: u64) {
         let version = self.next_version();
         let Some(object) = self.limits.get_mut(limit) else {
             return;
@@ -211,8 +213,8 @@ impl World {
         };
         status.level = Some(level);
         let used = level.slots().saturating_add(status.units());
-        if let Some(pause) = self.minutes.pauses.get_mut(limit) {
-            pause.empty_at = self.now.tick.after(rate.time(used));
+        if let Some(gap) = self.per_minute.gaps.get_mut(limit) {
+            gap.empty_at = self.now.tick.after(rate.refill_time(used));
         }
         object.version = version;
         let seen = Command::LimitSeen(Box::new(object.clone()));

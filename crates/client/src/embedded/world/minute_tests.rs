@@ -6,18 +6,18 @@ use super::super::limit_key;
 use super::*;
 use crate::convert::limit_spec;
 use crate::embedded::by_minute;
-use crate::embedded::requests::row;
+use crate::embedded::requests::new_stored_claim;
 use crate::store::NewClaim;
 use sluice_api::claim::{ClaimKind, ClaimSlots, SlotClaimSpec};
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_core::{ClaimPhase, LimitKind, Micros, Now, Uid};
 
 struct Sim {
-    world: World,
+    server: EmbeddedServer,
     limit: LimitKey,
     waiting: BTreeMap<Uid, u32>,
     /// The admitted requests, as (time in milliseconds, slots).
-    through: Vec<(u64, u32)>,
+    admitted: Vec<(u64, u32)>,
 }
 
 fn at(milliseconds: u64) -> Now {
@@ -29,22 +29,22 @@ fn at(milliseconds: u64) -> Now {
 
 impl Sim {
     fn new(most: u32) -> Self {
-        let mut world = World::new(at(0));
+        let mut server = EmbeddedServer::new(at(0));
         let limit = limit_key(LimitKind::Limit, "embedded", "llm");
         let spec = by_minute(ConcurrencyLimitSpec::with_slots(1), most);
-        world.create_limit(limit.clone(), limit_spec(spec).unwrap());
-        world.set_most(limit.clone(), Some(most));
-        world.settle();
+        server.create_limit(limit.clone(), limit_spec(spec).unwrap());
+        server.set_most(limit.clone(), Some(most));
+        server.flush();
         Self {
-            world,
+            server,
             limit,
             waiting: BTreeMap::new(),
-            through: Vec::new(),
+            admitted: Vec::new(),
         }
     }
 
-    fn ask(&mut self, slots: u32) {
-        let pace = self.world.pace(&self.limit).unwrap();
+    fn request(&mut self, slots: u32) {
+        let pace = self.server.pace(&self.limit).unwrap();
         let entry = ClaimSlots {
             limit: "llm".to_owned(),
             slots: i32::try_from(slots.min(pace.at_once)).unwrap(),
@@ -55,58 +55,59 @@ impl Sim {
             kind: ClaimKind::RateLimit,
             ..SlotClaimSpec::default()
         };
-        let name = format!("claim-{}", self.world.next_uid()).into();
+        let name = format!("claim-{}", self.server.next_uid()).into();
         let spec = Box::new(spec);
-        let row = row(&mut self.world, NewClaim { name, spec }).unwrap();
+        let row = new_stored_claim(&mut self.server, NewClaim { name, spec }).unwrap();
         self.waiting.insert(row.view.uid.clone(), slots);
-        self.world.insert(row);
-        self.world.settle();
+        self.server.insert(row);
+        self.server.flush();
         self.grants();
     }
 
     /// Handles each granted request as the client would.
     fn grants(&mut self) {
         let is_granted = |uid: &&Uid| {
-            let row = self.world.row(uid);
+            let row = self.server.stored(uid);
             row.is_some_and(|row| row.phase() == ClaimPhase::Granted)
         };
         let granted: Vec<Uid> = self.waiting.keys().filter(is_granted).cloned().collect();
         for uid in granted {
             let slots = self.waiting.remove(&uid).unwrap();
-            self.world.give_back(&uid);
-            let pace = self.world.pace(&self.limit).unwrap();
+            self.server.release(&uid);
+            let pace = self.server.pace(&self.limit).unwrap();
             let take = Take {
                 limit: "llm".to_owned(),
                 named: slots,
                 slots,
             };
             let wait = match slots > pace.at_once {
-                true => self.world.let_through(&[(self.limit.clone(), take)]),
+                true => self.server.let_through(&[(self.limit.clone(), take)]),
                 false => Span(0),
             };
-            self.through.push((self.world.now().tick.0 + wait.0, slots));
-            self.world.settle();
+            self.admitted
+                .push((self.server.now().tick.0 + wait.0, slots));
+            self.server.flush();
         }
     }
 
     fn run_until(&mut self, end: u64) {
-        while let Some(due) = self.world.deadline().filter(|due| due.0 <= end) {
-            let now = due.0.max(self.world.now().tick.0);
-            self.world.advance(at(now));
-            self.world.tick();
+        while let Some(due) = self.server.deadline().filter(|due| due.0 <= end) {
+            let now = due.0.max(self.server.now().tick.0);
+            self.server.advance(at(now));
+            self.server.tick();
             self.grants();
         }
-        self.world.advance(at(end));
+        self.server.advance(at(end));
     }
 
     /// Returns the most slots admitted in any 60-second window.
     fn most(&mut self) -> u32 {
-        self.through.sort_unstable();
+        self.admitted.sort_unstable();
         let from = |(begin, _): &(u64, u32)| {
             let within = |(time, _): &&(u64, u32)| (*begin..=begin + 60_000).contains(time);
-            self.through.iter().filter(within).map(|it| it.1).sum()
+            self.admitted.iter().filter(within).map(|it| it.1).sum()
         };
-        self.through.iter().map(from).max().unwrap_or(0)
+        self.admitted.iter().map(from).max().unwrap_or(0)
     }
 }
 
@@ -115,11 +116,11 @@ fn requests_that_never_end_get_all_of_each_minute_and_no_more() {
     for (most, least) in [(1, 3), (5, 13), (500, 1_500)] {
         let mut sim = Sim::new(most);
         for _ in 0..most * 4 {
-            sim.ask(1);
+            sim.request(1);
         }
         sim.run_until(200_000);
         assert!(sim.most() <= most, "{} of {most}", sim.most());
-        assert!(sim.through.len() >= least, "{}", sim.through.len());
+        assert!(sim.admitted.len() >= least, "{}", sim.admitted.len());
     }
 }
 
@@ -127,14 +128,14 @@ fn requests_that_never_end_get_all_of_each_minute_and_no_more() {
 fn a_request_for_all_is_let_through_at_once_after_a_pause() {
     for most in [1, 5, 500] {
         let mut sim = Sim::new(most);
-        sim.ask(most);
-        assert_eq!(sim.through, [(0, most)]);
+        sim.request(most);
+        assert_eq!(sim.admitted, [(0, most)]);
         sim.run_until(200_000);
-        sim.ask(most);
-        sim.ask(1);
+        sim.request(most);
+        sim.request(1);
         sim.run_until(400_000);
-        assert_eq!(sim.through[1], (200_000, most));
-        assert!(sim.through[2].0 > 260_000, "{:?}", sim.through);
+        assert_eq!(sim.admitted[1], (200_000, most));
+        assert!(sim.admitted[2].0 > 260_000, "{:?}", sim.admitted);
     }
 }
 
@@ -144,15 +145,15 @@ fn requests_of_all_sizes_never_get_more_in_any_minute() {
     for most in [1, 5, 500] {
         for _ in 0..60 {
             let (mut sim, mut now) = (Sim::new(most), 0);
-            let (largest, pause) = (
+            let (largest, gap) = (
                 random.u32(1..=most),
                 [100, 5_000, 60_000][random.usize(..3)],
             );
             for _ in 0..60 {
-                now += random.u64(0..=pause);
+                now += random.u64(0..=gap);
                 sim.run_until(now);
                 let is_large = random.u8(..) < 60;
-                sim.ask(if is_large { random.u32(1..=largest) } else { 1 });
+                sim.request(if is_large { random.u32(1..=largest) } else { 1 });
             }
             sim.run_until(now + 60 * 200_000);
             assert!(sim.waiting.is_empty(), "{:?}", sim.waiting);
@@ -160,7 +161,7 @@ fn requests_of_all_sizes_never_get_more_in_any_minute() {
                 sim.most() <= most,
                 "{} of {most}: {:?}",
                 sim.most(),
-                sim.through
+                sim.admitted
             );
         }
     }

@@ -11,51 +11,52 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::data::Loss;
-use crate::embedded::requests::LastAsked;
-use crate::embedded::row::Row;
+use crate::embedded::requests::ParseCache;
+use crate::embedded::row::StoredClaim;
 use crate::embedded::sessions::Sessions;
 use crate::store::Holder;
-use minute::Minutes;
+use minute::PerMinuteLimits;
 use sluice_core::{
     ClaimOptions, ClaimPhase, Command, Epoch, Ledger, LimitKey, LimitKind, LimitObject, LimitSpec,
-    MemoryBounds, Now, Options, Parsed, PatchOutcome, Span, Tick, Told, Uid, Version, server,
+    MemoryBounds, Now, Options, Parsed, PatchOutcome, RequestStatus, Span, Tick, Uid, Version,
+    server,
 };
 
 /// How long a finished claim is retained so that its result can be read.
-const ENDED_KEPT: Span = Span::seconds(60);
+const FINISHED_RETENTION: Span = Span::seconds(60);
 /// Renewal interval for the claims of in-process holders: a third of the shortest lease.
-const RENEW_EVERY: Span = Span::seconds(5);
+const RENEW_INTERVAL: Span = Span::seconds(5);
 
 /// Holders that lost their slots, with the reason. They are notified after the server is unlocked.
 pub(super) type Losses = Vec<(Arc<dyn Holder>, Loss)>;
 
 /// The object tables and their ledger.
 #[derive(Debug)]
-pub(super) struct World {
+pub(super) struct EmbeddedServer {
     ledger: Ledger,
     now: Now,
     version: u128,
     uids: u64,
     limits: BTreeMap<LimitKey, LimitObject>,
     /// Boxed, because the map moves its entries.
-    rows: BTreeMap<Uid, Box<Row>>,
+    claims: BTreeMap<Uid, Box<StoredClaim>>,
     /// Index by name of all claims except those of in-process holders.
     names: HashMap<String, Uid>,
     /// Number of claims with an in-process holder, which the server renews.
-    kept: usize,
+    in_process_holders: usize,
     renew_at: Tick,
     pub(super) sessions: Sessions,
     losses: Losses,
     /// Number of pending claims.
-    waits: usize,
+    pending: usize,
     /// The most recently parsed request.
-    pub(super) asked_last: Option<LastAsked>,
+    pub(super) parse_cache: Option<ParseCache>,
     /// The deadline for applying deferred effects, if there are any.
-    put_off: Option<Tick>,
-    minutes: Minutes,
+    flush_at: Option<Tick>,
+    per_minute: PerMinuteLimits,
 }
 
-impl World {
+impl EmbeddedServer {
     pub(super) fn new(now: Now) -> Self {
         let mut ledger = Ledger::new(Options {
             process: "embedded".into(),
@@ -63,7 +64,7 @@ impl World {
             spares_etcd: false,
             memory: MemoryBounds::NONE,
             claims: ClaimOptions {
-                ended: ENDED_KEPT,
+                ended: FINISHED_RETENTION,
                 released: Span(0),
                 reuse: false,
             },
@@ -75,16 +76,16 @@ impl World {
             version: 0,
             uids: 0,
             limits: BTreeMap::new(),
-            rows: BTreeMap::new(),
+            claims: BTreeMap::new(),
             names: HashMap::new(),
-            kept: 0,
-            renew_at: now.tick.after(RENEW_EVERY),
+            in_process_holders: 0,
+            renew_at: now.tick.after(RENEW_INTERVAL),
             sessions: Sessions::default(),
             losses: Vec::new(),
-            waits: 0,
-            asked_last: None,
-            put_off: None,
-            minutes: Minutes::default(),
+            pending: 0,
+            parse_cache: None,
+            flush_at: None,
+            per_minute: PerMinuteLimits::default(),
         }
     }
 
@@ -96,20 +97,20 @@ impl World {
         if self.now.tick < self.renew_at {
             return;
         }
-        self.renew_at = self.now.tick.after(RENEW_EVERY);
-        if self.kept == 0 {
+        self.renew_at = self.now.tick.after(RENEW_INTERVAL);
+        if self.in_process_holders == 0 {
             return;
         }
-        for row in self.rows.values_mut() {
-            if row.holder.is_some()
-                && let Some(claim) = &mut row.view.claim
+        for stored in self.claims.values_mut() {
+            if stored.holder.is_some()
+                && let Some(claim) = &mut stored.view.claim
                 && claim.phase == ClaimPhase::Granted
             {
                 claim.seq = claim.seq.saturating_add(1);
-                row.spec.renew.seq = row.spec.renew.seq.saturating_add(1);
+                stored.spec.renew.seq = stored.spec.renew.seq.saturating_add(1);
                 self.version = self.version.saturating_add(1);
-                row.view.version = Version(self.version);
-                let seen = Command::RequestSeen(Box::new(row.view.clone()));
+                stored.view.version = Version(self.version);
+                let seen = Command::RequestSeen(Box::new(stored.view.clone()));
                 self.ledger.handle(self.now, seen);
             }
         }
@@ -117,8 +118,8 @@ impl World {
 
     /// Returns when [`Self::tick`] is next due.
     pub(super) fn deadline(&self) -> Option<Tick> {
-        let renew = (self.kept > 0).then_some(self.renew_at);
-        [self.ledger.poll_deadline(), renew, self.put_off]
+        let renew = (self.in_process_holders > 0).then_some(self.renew_at);
+        [self.ledger.poll_deadline(), renew, self.flush_at]
             .into_iter()
             .flatten()
             .min()
@@ -127,7 +128,7 @@ impl World {
     /// Fires the ledger's timers and applies the effects.
     pub(super) fn tick(&mut self) {
         self.ledger.handle(self.now, Command::Tick);
-        self.settle();
+        self.flush();
     }
 
     /// Returns the holders that have lost their slots since the last call.
@@ -188,86 +189,88 @@ impl World {
 
     // Claims.
 
-    pub(super) fn row(&self, uid: &Uid) -> Option<&Row> {
-        self.rows.get(uid).map(|row| &**row)
+    pub(super) fn stored(&self, uid: &Uid) -> Option<&StoredClaim> {
+        self.claims.get(uid).map(|stored| &**stored)
     }
 
     /// Returns why a claim is pending, if it is. A controller would write this to the claim's
     /// status.
-    pub(super) fn why_it_waits(&self, row: &Row) -> Option<Told> {
-        let waits = row.phase() == ClaimPhase::Pending;
-        waits.then(|| self.ledger.told(&row.view.uid, |_| true))?
+    pub(super) fn pending_status(&self, stored: &StoredClaim) -> Option<RequestStatus> {
+        let pending = stored.phase() == ClaimPhase::Pending;
+        pending.then(|| self.ledger.told(&stored.view.uid, |_| true))?
     }
 
     /// Returns the queue position of a pending claim, or the last one of a claim that was refused.
-    pub(super) fn ahead(&self, row: &Row) -> Option<u32> {
-        match row.phase() {
-            ClaimPhase::Pending => self.ledger.ahead(&row.view.uid),
-            _ => row.ahead,
+    pub(super) fn ahead(&self, stored: &StoredClaim) -> Option<u32> {
+        match stored.phase() {
+            ClaimPhase::Pending => self.ledger.ahead(&stored.view.uid),
+            _ => stored.ahead,
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> Option<&Row> {
-        self.row(self.names.get(name)?)
+    pub(super) fn claim_by_name(&self, name: &str) -> Option<&StoredClaim> {
+        self.stored(self.names.get(name)?)
     }
 
     /// Adds a new claim.
-    pub(super) fn insert(&mut self, mut row: Box<Row>) {
-        row.view.version = self.next_version();
-        self.kept = self.kept.saturating_add(usize::from(row.holder.is_some()));
-        self.waits = self.waits.saturating_add(1);
-        let view = Box::new(row.view.clone());
-        if row.holder.is_none() {
+    pub(super) fn insert(&mut self, mut stored: Box<StoredClaim>) {
+        stored.view.version = self.next_version();
+        self.in_process_holders = self
+            .in_process_holders
+            .saturating_add(usize::from(stored.holder.is_some()));
+        self.pending = self.pending.saturating_add(1);
+        let view = Box::new(stored.view.clone());
+        if stored.holder.is_none() {
             self.names.insert(view.name.to_string(), view.uid.clone());
         }
-        self.rows.insert(view.uid.clone(), row);
+        self.claims.insert(view.uid.clone(), stored);
         self.ledger.handle(self.now, Command::RequestSeen(view));
     }
 
     /// Updates a claim's spec and delivers the change to the ledger.
-    pub(super) fn write(&mut self, uid: &Uid, change: impl FnOnce(&mut Row)) {
+    pub(super) fn write(&mut self, uid: &Uid, change: impl FnOnce(&mut StoredClaim)) {
         let version = self.next_version();
-        let Some(row) = self.rows.get_mut(uid) else {
+        let Some(stored) = self.claims.get_mut(uid) else {
             return;
         };
-        change(row);
-        row.reflect();
-        row.view.version = version;
-        let view = row.view.clone();
-        self.sessions.note(row);
+        change(stored);
+        stored.sync_view();
+        stored.view.version = version;
+        let view = stored.view.clone();
+        self.sessions.record_change(stored);
         self.ledger
             .handle(self.now, Command::RequestSeen(Box::new(view)));
     }
 
     /// Stops renewing a claim and indexes it by name, so that its next holder can find and renew
     /// it.
-    pub(super) fn let_go(&mut self, uid: &Uid) {
-        let Some(row) = self.rows.get_mut(uid) else {
+    pub(super) fn detach(&mut self, uid: &Uid) {
+        let Some(stored) = self.claims.get_mut(uid) else {
             return;
         };
-        if row.holder.take().is_none() {
+        if stored.holder.take().is_none() {
             return;
         }
-        self.kept = self.kept.saturating_sub(1);
-        let name = row.view.name.to_string();
+        self.in_process_holders = self.in_process_holders.saturating_sub(1);
+        let name = stored.view.name.to_string();
         self.names.insert(name, uid.clone());
         // Restart the lease.
-        self.write(uid, |row| {
-            row.spec.renew.seq = row.spec.renew.seq.saturating_add(1)
+        self.write(uid, |stored| {
+            stored.spec.renew.seq = stored.spec.renew.seq.saturating_add(1)
         });
     }
 
     /// Releases the claim of an in-process holder. No caller will read the claim again, so it is
     /// deleted without waiting for the ledger to request that.
-    pub(super) fn give_back(&mut self, uid: &Uid) {
+    pub(super) fn release(&mut self, uid: &Uid) {
         let version = self.next_version();
-        let Some(mut row) = self.remove(uid) else {
+        let Some(mut stored) = self.remove(uid) else {
             return;
         };
-        row.spec.release = true;
-        row.reflect();
-        row.view.version = version;
-        let seen = Command::RequestSeen(Box::new(row.view));
+        stored.spec.release = true;
+        stored.sync_view();
+        stored.view.version = version;
+        let seen = Command::RequestSeen(Box::new(stored.view));
         self.ledger.handle(self.now, seen);
         let deleted = Command::ClaimDeleted {
             uid: uid.clone(),
@@ -279,34 +282,36 @@ impl World {
     /// Deletes a claim at a client's request. The ledger treats it like any claim that has vanished.
     pub(super) fn delete(&mut self, uid: &Uid) {
         let version = self.next_version();
-        let Some(mut row) = self.remove(uid) else {
+        let Some(mut stored) = self.remove(uid) else {
             return;
         };
-        row.view.version = version;
+        stored.view.version = version;
         self.ledger
-            .handle(self.now, Command::RequestVanished(Box::new(row.view)));
+            .handle(self.now, Command::RequestVanished(Box::new(stored.view)));
     }
 
     /// Deletes a denied or timed-out claim after its client has observed the result.
     pub(super) fn discard(&mut self, uid: &Uid) {
-        if let Some(row) = self.rows.get_mut(uid) {
+        if let Some(stored) = self.claims.get_mut(uid) {
             // Hide the deletion from watches: the last version that they delivered has the final
             // phase.
-            row.spec.session.clear();
+            stored.spec.session.clear();
         }
         self.delete(uid);
     }
 
-    fn remove(&mut self, uid: &Uid) -> Option<Box<Row>> {
-        let row = self.rows.remove(uid)?;
-        let waited = row.phase() == ClaimPhase::Pending;
-        self.waits = self.waits.saturating_sub(usize::from(waited));
-        self.kept = self.kept.saturating_sub(usize::from(row.holder.is_some()));
-        if self.names.get(row.view.name.as_str()) == Some(uid) {
-            self.names.remove(row.view.name.as_str());
+    fn remove(&mut self, uid: &Uid) -> Option<Box<StoredClaim>> {
+        let stored = self.claims.remove(uid)?;
+        let was_pending = stored.phase() == ClaimPhase::Pending;
+        self.pending = self.pending.saturating_sub(usize::from(was_pending));
+        self.in_process_holders = self
+            .in_process_holders
+            .saturating_sub(usize::from(stored.holder.is_some()));
+        if self.names.get(stored.view.name.as_str()) == Some(uid) {
+            self.names.remove(stored.view.name.as_str());
         }
-        self.sessions.note(&row);
-        Some(row)
+        self.sessions.record_change(&stored);
+        Some(stored)
     }
 }
 

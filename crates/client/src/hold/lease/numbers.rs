@@ -13,28 +13,28 @@ const SENT_MAX: usize = 64;
 
 /// The sequence numbers that a holder has sent, and the last one observed on the claim.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Numbers {
-    shown: i64,
+pub(crate) struct RenewalSequence {
+    observed: i64,
     last: i64,
     /// Numbers that may still appear on the claim, and when each was sent.
     sent: BTreeMap<i64, Stamp>,
     /// The highest number evicted from `sent`. Nothing is known about numbers up to this one.
-    dropped: i64,
+    evicted: i64,
 }
 
-impl Numbers {
+impl RenewalSequence {
     /// Starts from the claim's current sequence number.
-    pub(crate) fn new(shown: i64) -> Self {
+    pub(crate) fn new(observed: i64) -> Self {
         Self {
-            shown,
-            last: shown,
+            observed,
+            last: observed,
             ..Self::default()
         }
     }
 
     /// Returns the last number observed on the claim.
-    pub(crate) fn shown(&self) -> i64 {
-        self.shown
+    pub(crate) fn observed(&self) -> i64 {
+        self.observed
     }
 
     /// Records that a renewal is being sent, and returns its number.
@@ -42,7 +42,7 @@ impl Numbers {
         self.last = self.last.saturating_add(1);
         self.sent.insert(self.last, now);
         while self.sent.len() > SENT_MAX {
-            self.dropped = self.sent.pop_first().map_or(0, |(number, _)| number);
+            self.evicted = self.sent.pop_first().map_or(0, |(number, _)| number);
         }
         self.last
     }
@@ -54,20 +54,20 @@ impl Numbers {
 
     /// Records that the server rejected this renewal, so its number can no longer appear on the
     /// claim as ours.
-    pub(super) fn refuse(&mut self, number: i64) {
+    pub(super) fn reject(&mut self, number: i64) {
         self.sent.remove(&number);
     }
 
     /// Records the number observed on the claim. Returns false if this process did not send it,
     /// which means that a clone did.
-    pub(crate) fn show(&mut self, number: i64) -> bool {
-        if number <= self.shown {
+    pub(crate) fn observe(&mut self, number: i64) -> bool {
+        if number <= self.observed {
             return true;
         }
-        if number > self.dropped && !self.sent.contains_key(&number) {
+        if number > self.evicted && !self.sent.contains_key(&number) {
             return false;
         }
-        self.shown = number;
+        self.observed = number;
         self.sent = self.sent.split_off(&number);
         true
     }

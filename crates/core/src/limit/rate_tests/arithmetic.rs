@@ -10,15 +10,15 @@ fn no_fraction_is_lost_over_a_million_tiny_steps() {
     // At 3 slots per 7 s, the refill per millisecond is an integer only when counted in parts.
     let rate = decay(3, 7);
     let full = Level::EMPTY.rescaled(rate).with(1_000);
-    let start = Gauge {
+    let start = LeakyBucket {
         level: full,
         at: Tick(0),
-        pace: Some(rate),
+        rate: Some(rate),
     };
     let mut stepped = start;
     for tick in 1..=1_000_000 {
         let at = Tick(tick);
-        stepped = Gauge {
+        stepped = LeakyBucket {
             level: stepped.level_at(at),
             at,
             ..stepped
@@ -70,8 +70,8 @@ proptest! {
         let (taken, wanted) = (taken.min(capacity), wanted.min(capacity));
         let mut limit = Limit::new(limit("api"));
         let rate = decay(rate, seconds);
-        limit.gauge = Gauge { level: Level::EMPTY.rescaled(rate).with(taken), at: Tick(100), pace: Some(rate) };
-        limit.seen = Some(object(rated(capacity, rate), None));
+        limit.bucket = LeakyBucket { level: Level::EMPTY.rescaled(rate).with(taken), at: Tick(100), rate: Some(rate) };
+        limit.cached = Some(object(rated(capacity, rate), None));
         let at = limit.free_at(wanted).unwrap();
         prop_assert!(limit.free(at) >= wanted);
         prop_assert!(at == Tick(100) || limit.free(Tick(at.0 - 1)) < wanted);
@@ -97,27 +97,27 @@ fn time_before_a_change_of_the_decay_counts_by_the_old_decay() {
         parts: 12_000,
         parts_per_slot: 6_000,
     };
-    let shown = |of: Decay, batch: &str| {
-        let mut object = object(rated(2, of), Some(level));
+    let version_with = |spec_decay: Decay, batch: &str| {
+        let mut object = object(rated(2, spec_decay), Some(level));
         if let Parsed::Read(status) = &mut object.status {
             Arc::make_mut(status).batch = Some(batch.into());
         }
         object
     };
     let mut limit = Limit {
-        seen: Some(shown(decay(1, 6), "before")),
-        composed: Some(("ours".into(), Tick(1_000))),
+        cached: Some(version_with(decay(1, 6), "before")),
+        last_computed: Some(("ours".into(), Tick(1_000))),
         ..Limit::new(limit("api"))
     };
-    for (of, at, left) in [
+    for (spec_decay, at, left) in [
         (decay(1, 6), 1_100, 12_000),
         // Two seconds at one slot per six seconds refill a third of a slot.
         (decay(3, 10), 3_000, 16_667),
         (decay(3, 10), 3_000, 16_667),
     ] {
-        let object = shown(of, "ours");
-        limit.gauge = limit.gauge_of(&object, Tick(at));
-        limit.seen = Some(object);
-        assert_eq!(limit.gauge.level.parts, left, "at {at}");
+        let object = version_with(spec_decay, "ours");
+        limit.bucket = limit.bucket_for(&object, Tick(at));
+        limit.cached = Some(object);
+        assert_eq!(limit.bucket.level.parts, left, "at {at}");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::Gauge;
+use super::LeakyBucket;
 use crate::testing::claims;
 use crate::testing::dice::Dice;
 use crate::testing::server::limit;
@@ -36,7 +36,7 @@ fn rated(capacity: u64, decay: Decay) -> LimitSpec {
 fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
     let mut view = pod(name, slots);
     if let Ask::Wants(own) = &mut view.ask {
-        let takes = taken(pod(name, rates).ask);
+        let takes = as_rate_takes(pod(name, rates).ask);
         own.mentions = own.mentions.iter().cloned().chain(takes).collect();
     }
     view.text = Arc::new(RequestText {
@@ -48,7 +48,7 @@ fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
 }
 
 /// Converts the mentions in `ask` to takes from a rate limit.
-fn taken(request: Ask) -> Vec<Mention> {
+fn as_rate_takes(request: Ask) -> Vec<Mention> {
     let Ask::Wants(wants) = request else {
         unreachable!()
     };
@@ -62,7 +62,7 @@ fn taken(request: Ask) -> Vec<Mention> {
 /// Returns a claim of kind `RateLimit`.
 fn rate_claim(name: &str, rates: &str) -> RequestView {
     let mut view = claims::claim(name, rates, 15);
-    let takes = taken(view.ask.clone());
+    let takes = as_rate_takes(view.ask.clone());
     if let Ask::Wants(wants) = &mut view.ask {
         wants.mentions = takes.into();
     }
@@ -78,7 +78,7 @@ fn world(capacity: u64, rate: Decay) -> World {
     world
 }
 
-fn ask(world: &mut World, view: RequestView) {
+fn submit(world: &mut World, view: RequestView) {
     let mut view = view;
     view.arrival = world.server.clock;
     world.server.put_pod(view);
@@ -86,7 +86,7 @@ fn ask(world: &mut World, view: RequestView) {
 }
 
 /// Advances time in small steps, draining all work after each step.
-fn pass(world: &mut World, milliseconds: u64) {
+fn run_for(world: &mut World, milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
         world.advance(10);
         world.drain();
@@ -116,14 +116,14 @@ fn taken_and_used(world: &World) -> (u64, Option<u64>) {
     (status.units(), status.level.map(Level::slots))
 }
 
-fn end(world: &mut World, name: &str) {
+fn terminate(world: &mut World, name: &str) {
     let view = world.server.pods[&uid(name)].clone();
-    put_ended(world, view);
+    put_terminated(world, view);
     world.drain();
 }
 
 /// Reports a pod as terminated, as a kubelet would.
-fn put_ended(world: &mut World, mut view: RequestView) {
+fn put_terminated(world: &mut World, mut view: RequestView) {
     view.node.get_or_insert("node-1".into());
     view.progress.phase = PodPhase::Terminal;
     view.progress.containers = Containers::AllTerminated;
@@ -134,5 +134,5 @@ fn put_ended(world: &mut World, mut view: RequestView) {
 fn parts(world: &World) -> u64 {
     let context = &world.controllers[0].ledger.context;
     let api = context.limits.get(&limit("api")).unwrap();
-    api.gauge.level_at(context.now.tick).parts
+    api.bucket.level_at(context.now.tick).parts
 }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use super::whatever::Told;
+use super::whatever::TakeLog;
 use super::*;
 use crate::testing::claims::{phase, release, renew};
 
 /// Returns a reusable claim of kind `RateLimit` for `slots` of `api`.
-pub(super) fn part(program: &str, name: &str, slots: u64) -> RequestView {
+pub(super) fn allotment(program: &str, name: &str, slots: u64) -> RequestView {
     let mut view = crate::testing::claim(name, &format!("api={slots}"));
     if let Some(claim) = &mut view.claim {
         claim.reuse = Some(Reuse::new(program.into(), ReusePurpose::Rate));
@@ -31,26 +31,26 @@ fn is_recalled(world: &World, uid: &Uid) -> bool {
     reuse(world, uid).is_some_and(|reuse| reuse.allowed == 0)
 }
 
-fn pace(world: &World) -> u32 {
+fn refill_rate(world: &World) -> u32 {
     let context = &world.controllers[0].ledger.context;
     let api = context.limits.get(&limit("api")).unwrap();
-    api.gauge.pace.unwrap().slots
+    api.bucket.rate.unwrap().slots
 }
 
 #[test]
 fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
     let mut world = world(100, decay(50, 1));
-    let one = create(&mut world, part("one", "one", 30));
+    let one = create(&mut world, allotment("one", "one", 30));
     assert_eq!(reuse(&world, &one).unwrap().comes_back, Some(decay(15, 1)));
-    assert_eq!(pace(&world), 35);
+    assert_eq!(refill_rate(&world), 35);
     // The takes of other requests are refilled only at the remaining rate.
-    ask(&mut world, rate_pod("a", "api=70", ""));
-    pass(&mut world, 1_000);
+    submit(&mut world, rate_pod("a", "api=70", ""));
+    run_for(&mut world, 1_000);
     assert_eq!(parts(&world), 35_000);
     release(&mut world, &one);
     world.drain();
     assert_eq!(
-        (parts(&world), pace(&world)),
+        (parts(&world), refill_rate(&world)),
         (65_000, 50),
         "all of it is used"
     );
@@ -61,7 +61,7 @@ fn a_part_of_a_rate_is_denied_without_a_decay() {
     let mut world = World::new(1, 0, 1);
     world.server.create_limit(limit("api"), limit_spec(5));
     world.drain();
-    let one = create(&mut world, part("one", "one", 1));
+    let one = create(&mut world, allotment("one", "one", 1));
     assert_eq!(phase(&world, &one), Some(ClaimPhase::Denied));
 }
 
@@ -69,26 +69,26 @@ fn a_part_of_a_rate_is_denied_without_a_decay() {
 fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
     let mut world = world(100, decay(50, 1));
     let uids: Vec<Uid> = (0..10)
-        .map(|number| create(&mut world, part("one", &format!("one-{number}"), 10)))
+        .map(|number| create(&mut world, allotment("one", &format!("one-{number}"), 10)))
         .collect();
     let recalled = |world: &World| {
-        let asked = uids.iter().filter(|uid| is_recalled(world, uid));
-        asked.count()
+        let chosen = uids.iter().filter(|uid| is_recalled(world, uid));
+        chosen.count()
     };
-    assert_eq!((recalled(&world), pace(&world)), (0, 0));
-    ask(&mut world, rate_pod("a", "api=3", ""));
-    pass(&mut world, 500);
+    assert_eq!((recalled(&world), refill_rate(&world)), (0, 0));
+    submit(&mut world, rate_pod("a", "api=3", ""));
+    run_for(&mut world, 500);
     assert_eq!(recalled(&world), 1);
-    let asked = uids.iter().find(|uid| is_recalled(&world, uid)).unwrap();
-    let asked = asked.clone();
-    release(&mut world, &asked);
-    pass(&mut world, 700);
+    let chosen = uids.iter().find(|uid| is_recalled(&world, uid)).unwrap();
+    let chosen = chosen.clone();
+    release(&mut world, &chosen);
+    run_for(&mut world, 700);
     assert!(world.server.pods[&uid("a")].is_gate_open());
     assert_eq!(recalled(&world), 0, "one was enough");
     world
         .server
         .edit_spec(&limit("api"), |spec| spec.decay = Some(decay(20, 1)));
-    pass(&mut world, 2_000);
+    run_for(&mut world, 2_000);
     assert_eq!(recalled(&world), 9);
 }
 
@@ -96,27 +96,27 @@ fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
 /// parts, and the tick at which it was measured.
 fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
     let reuse = view.claim.as_ref().unwrap().reuse.as_ref().unwrap();
-    let Some(comes_back) = reuse.comes_back else {
+    let Some(rate) = reuse.comes_back else {
         return 0;
     };
     let held = view.granted.as_ref().unwrap().leases[0].amount.units();
-    let back = u64::from(comes_back.slots) * (now - used.1);
-    *used = (used.0.saturating_sub(back), now);
-    let slots = held - used.0.div_ceil(comes_back.period.0);
-    used.0 += slots * comes_back.period.0;
+    let refilled = u64::from(rate.slots) * (now - used.1);
+    *used = (used.0.saturating_sub(refilled), now);
+    let slots = held - used.0.div_ceil(rate.period.0);
+    used.0 += slots * rate.period.0;
     slots
 }
 
 /// Pods and clients take as much as they can, and clients release their allotments when recalled.
 #[test]
 fn all_together_take_no_more_than_one_could() {
-    let (mut by_pods, mut by_programs) = (0, 0);
+    let (mut by_pods, mut by_clients) = (0, 0);
     for seed in 1..=12 {
-        let mut dice = Dice::new(seed);
-        let capacity = 10 + dice.roll(20);
-        let rate = decay(20 + u32::try_from(dice.roll(40)).unwrap(), 1);
+        let mut rng = Dice::new(seed);
+        let capacity = 10 + rng.roll(20);
+        let rate = decay(20 + u32::try_from(rng.roll(40)).unwrap(), 1);
         let mut world = world(capacity, rate);
-        let mut told = Told {
+        let mut log = TakeLog {
             read: 0,
             takes: Vec::new(),
         };
@@ -126,10 +126,10 @@ fn all_together_take_no_more_than_one_could() {
                 let pod = rate_pod(&format!("p{step}"), "api=2", "");
                 world.server.put_pod(pod);
             }
-            if used.len() < 8 && dice.one_in(20) {
-                let program = ["one", "two", "three"][dice.roll(3) as usize];
-                let slots = 1 + dice.roll(4);
-                let uid = create(&mut world, part(program, &format!("c{step}"), slots));
+            if used.len() < 8 && rng.one_in(20) {
+                let program = ["one", "two", "three"][rng.roll(3) as usize];
+                let slots = 1 + rng.roll(4);
+                let uid = create(&mut world, allotment(program, &format!("c{step}"), slots));
                 used.insert(uid, (0, world.tick));
             }
             used.retain(|uid, used| {
@@ -138,11 +138,10 @@ fn all_together_take_no_more_than_one_could() {
                 };
                 if view.claim.as_ref().unwrap().phase == ClaimPhase::Granted {
                     let slots = take(&view, used, world.tick);
-                    told.takes
-                        .extend((slots > 0).then_some((world.tick, slots)));
-                    by_programs += slots;
+                    log.takes.extend((slots > 0).then_some((world.tick, slots)));
+                    by_clients += slots;
                 }
-                let ends = is_recalled(&world, uid) || dice.one_in(200);
+                let ends = is_recalled(&world, uid) || rng.one_in(200);
                 if ends {
                     release(&mut world, uid);
                 } else {
@@ -150,15 +149,15 @@ fn all_together_take_no_more_than_one_could() {
                 }
                 !ends
             });
-            pass(&mut world, 10);
-            told.read(&world);
+            run_for(&mut world, 10);
+            log.read(&world);
         }
-        told.judge(capacity, rate)
-            .unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
+        log.check(capacity, rate)
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         by_pods += opened(&world);
     }
     assert!(
-        by_pods > 500 && by_programs > 500,
-        "pods took {by_pods}, clients {by_programs}"
+        by_pods > 500 && by_clients > 500,
+        "pods took {by_pods}, clients {by_clients}"
     );
 }

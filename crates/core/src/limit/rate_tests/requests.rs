@@ -8,14 +8,14 @@ use crate::testing::claims::{phase, release};
 fn a_recount_does_not_count_running_pods_for_a_rate() {
     let mut world = world(10, decay(1, 60));
     world.server.create_limit(limit("gpu"), limit_spec(2));
-    ask(&mut world, rate_pod("a", "api=4", "gpu=1"));
+    submit(&mut world, rate_pod("a", "api=4", "gpu=1"));
     assert!(world.server.pods[&uid("a")].is_gate_open());
     let granted = world.server.pods[&uid("a")].granted.clone().unwrap();
     let limits: Vec<String> = granted.leases.iter().map(|it| it.limit.text()).collect();
     assert_eq!(limits, ["gpu"], "only held slots are recorded");
-    for aside in [true, false] {
+    for quarantined in [true, false] {
         for name in ["api", "gpu"] {
-            world.server.set_aside(&limit(name), aside);
+            world.server.set_aside(&limit(name), quarantined);
         }
         world.settle(2);
     }
@@ -32,12 +32,15 @@ fn a_recount_does_not_count_running_pods_for_a_rate() {
 #[test]
 fn one_limit_cannot_be_held_and_taken_from_by_one_pod() {
     let mut world = world(10, decay(1, 1));
-    ask(&mut world, rate_pod("both", "api=1", "api=1"));
+    submit(&mut world, rate_pod("both", "api=1", "api=1"));
     let state = world.controllers[0].ledger.request_state(&uid("both"));
-    let Some(RequestState::Waiting(Some(Cause::BadAnnotation(why)))) = state else {
+    let Some(RequestState::Waiting(Some(Cause::BadAnnotation(message)))) = state else {
         panic!("{state:?}")
     };
-    assert!(why.contains("both for slots and for a rate"), "{why}");
+    assert!(
+        message.contains("both for slots and for a rate"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -49,11 +52,11 @@ fn without_a_decay_a_claim_is_denied_and_a_pod_waits() {
         if let Ask::Wants(wants) = &mut claim.ask {
             wants.deny_missing = !wait;
         }
-        ask(&mut world, claim.clone());
+        submit(&mut world, claim.clone());
         let phase = phase(&world, &claim.uid);
         assert_eq!(phase, Some(ClaimPhase::Denied), "wait {wait}");
     }
-    ask(&mut world, rate_pod("a", "api=1", ""));
+    submit(&mut world, rate_pod("a", "api=1", ""));
     let state = world.controllers[0].ledger.request_state(&uid("a"));
     assert_eq!(
         state,
@@ -88,12 +91,12 @@ fn workers_have_the_decay_of_their_family_or_none() {
         .create_limit(limit("api"), family(Some(decay(1, 30))));
     world.server.create_limit(limit("plain"), family(None));
     world.drain();
-    ask(&mut world, rate_claim("plain", "plain:w1=1"));
+    submit(&mut world, rate_claim("plain", "plain:w1=1"));
     assert_eq!(phase(&world, &uid("plain")), Some(ClaimPhase::Denied));
     for name in ["a", "b", "c"] {
         let mut view = rate_pod(name, "api=1", "");
         view.labels = Arc::new([("worker".into(), "w1".into())].into());
-        ask(&mut world, view);
+        submit(&mut world, view);
     }
     world.settle(1);
     let pods = world.server.pods.values();
@@ -110,7 +113,7 @@ fn workers_have_the_decay_of_their_family_or_none() {
 #[test]
 fn a_rate_claim_holds_nothing_after_its_take() {
     let mut world = world(3, decay(1, 3600));
-    ask(&mut world, rate_claim("c", "api=2"));
+    submit(&mut world, rate_claim("c", "api=2"));
     let granted = world.server.pods[&uid("c")].granted.clone().unwrap();
     assert_eq!(granted.leases[0].amount, Amount::Rate(2));
     assert_eq!(taken_and_used(&world), (0, Some(2)));
@@ -126,7 +129,7 @@ fn a_rate_claim_holds_nothing_after_its_take() {
 #[test]
 fn a_rate_claim_that_is_released_or_vanishes_leaves_no_lease() {
     let mut world = world(9, decay(1, 3600));
-    ask(&mut world, rate_claim("released", "api=2"));
+    submit(&mut world, rate_claim("released", "api=2"));
     release(&mut world, &uid("released"));
     world.drain();
     assert_eq!(phase(&world, &uid("released")), None);
@@ -144,11 +147,11 @@ fn a_rate_claim_that_is_released_or_vanishes_leaves_no_lease() {
 #[test]
 fn people_are_told_how_fast_slots_come_back() {
     let mut world = world(10, decay(2, 1));
-    ask(&mut world, pod("holds", "api=10"));
-    ask(&mut world, rate_pod("waits", "api=3", ""));
+    submit(&mut world, pod("holds", "api=10"));
+    submit(&mut world, rate_pod("waits", "api=3", ""));
     world.settle(3);
-    let told = world.told.join("\n");
-    let says =
+    let events = world.events.join("\n");
+    let expected =
         "limit ns/api has insufficient capacity for 3 more: 10 of 10 used, refilling 2 per second";
-    assert!(told.contains(says), "{told}");
+    assert!(events.contains(expected), "{events}");
 }

@@ -4,21 +4,21 @@ use std::fmt::Write as _;
 
 use super::super::super::*;
 use super::super::server::Change;
-use super::Teller;
+use super::ScenarioRunner;
 
-impl Teller {
-    pub(super) fn tell(&mut self, from: usize, out: &mut String) {
+impl ScenarioRunner {
+    pub(super) fn write_transcript(&mut self, from: usize, out: &mut String) {
         let entries = self.world.server.log[from..].to_vec();
         for entry in entries {
-            self.tell_change(&entry.change, out);
+            self.write_change(&entry.change, out);
         }
-        for event in &self.world.told[self.told_events..] {
+        for event in &self.world.events[self.events_written..] {
             writeln!(out, "  tells: {event}").unwrap();
         }
-        self.told_events = self.world.told.len();
+        self.events_written = self.world.events.len();
     }
 
-    fn tell_change(&mut self, change: &Change, out: &mut String) {
+    fn write_change(&mut self, change: &Change, out: &mut String) {
         match change {
             Change::Limit {
                 key,
@@ -171,8 +171,8 @@ impl Teller {
     }
 
     /// Formats the leases in a request's grant record.
-    fn leases(&mut self, of: &RequestView) -> String {
-        let leases = of.granted.iter().flat_map(|it| it.leases.iter());
+    fn leases(&mut self, view: &RequestView) -> String {
+        let leases = view.granted.iter().flat_map(|it| it.leases.iter());
         let leases = leases.map(|it| format!("{} {}", it.limit.text(), self.token(it.token)));
         leases.collect::<Vec<_>>().join(", ")
     }

@@ -10,7 +10,7 @@ mod holding;
 use std::sync::Arc;
 
 use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimStatus};
-use sluice::ledger::{Ask, LimitKey, Wants};
+use sluice::ledger::{Ask, LimitKey, ParsedRequest};
 
 pub(super) use self::holding::Room;
 use super::{Checker, Truth, Violation, broken, is_take};
@@ -168,7 +168,7 @@ impl Checker {
     }
 
     /// What a request asks for of each limit.
-    fn demand(wants: &Wants) -> std::collections::BTreeMap<LimitKey, u64> {
+    fn demand(wants: &ParsedRequest) -> std::collections::BTreeMap<LimitKey, u64> {
         let mut demand = std::collections::BTreeMap::new();
         for mention in wants.mentions.iter() {
             let sum: &mut u64 = demand.entry(mention.limit.clone()).or_default();

@@ -14,7 +14,7 @@ use sluice::controller::transport::{Address, Kind, PatchOperation, Subresource};
 pub(super) use self::letters::Purpose;
 use super::processes::{Former, Holder, Stage};
 use super::tokens::left;
-use super::trouble::Trouble;
+use super::trouble::PersistentFault;
 use super::{SECOND, What, World};
 use crate::bugs::habits::{
     COPIES_COUNT_ALIKE, RELEASES_UNTESTED, RENEWS_UNTESTED, STRAYS_ARE_RELEASED,
@@ -212,7 +212,7 @@ impl World {
         holder.is_renewing = true;
         // The wall clock of a process may be wrong by any amount, so it says only that this renewal is no other one.
         let mut time = format!("2026-{:02}-{day:02}T00:00:00.{micros:06}Z", 1 + day % 12);
-        if self.plan.has(Trouble::Renewals) && holder.number.is_multiple_of(3) {
+        if self.plan.has(PersistentFault::Renewals) && holder.number.is_multiple_of(3) {
             // The schema accepts more digits than readers of RFC 3339 do.
             time = time.replace('Z', "0001Z");
             self.reach("claim: an odd renew.time");

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use sluice::controller::translate::request_patch;
 use sluice::controller::transport::{Address, Failure, Kind, Object, PatchOperation, Subresource};
 use sluice::ledger::{
-    Attempt, ClaimAction, ClaimDeletion, ClaimPhase, HolderKind, Micros, RequestAction,
-    RequestPatch, RequestView, RevokeReason, Span, Terms, Version,
+    Attempt, ClaimAction, ClaimDeletion, ClaimPhase, HolderKind, LeaseTerms, Micros, RequestAction,
+    RequestPatch, RequestView, RevokeReason, Span, Version,
 };
 
 use super::sites::Site;
@@ -96,7 +96,7 @@ pub(crate) async fn a_claim_is_granted_revoked_and_deleted_as_it_was_seen(site: 
     let grant = |attempt: u32| ClaimAction::Grant {
         attempt: Attempt::Number(attempt),
         leases: Vec::new(),
-        terms: Terms {
+        terms: LeaseTerms {
             lease: Span::seconds(20),
             lock_delay: Span::seconds(4),
         },
