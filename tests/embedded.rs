@@ -4,7 +4,7 @@
 #![cfg(test)]
 
 #[macro_use]
-mod sdk_bodies;
+mod sdk_shared;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use sluice::client::{
     Store as _, Wait as _,
 };
 
-use sdk_bodies::{Overlap, SOON, Stage};
+use sdk_shared::{Overlap, SOON, Stage};
 
 /// A stage whose limits and locks are in this process.
 struct Here(Arc<Embedded>);

@@ -7,7 +7,7 @@ use k8s_openapi::api::events::v1::Event;
 use kube::Api;
 use kube::api::ListParams;
 use sluice::api::names;
-use sluice_judge::{Assumptions, Scope, check, check_quiescent};
+use sluice_checker::{Assumptions, Scope, check, check_quiescent};
 use sluice_testenv::RequestKind;
 
 use super::Result;

@@ -13,12 +13,12 @@ use sluice::client::{self, ClaimRef, Embedded, EmbeddedError, Limits};
 
 use crate::connection::{Connection, close, register};
 use crate::errors::{acquire_error, exception, invalid, not_connected};
+use crate::fork_local::ForkLocal;
+use crate::limit_status::to_py_limit;
 use crate::locks::Locks;
 use crate::options::Options;
 use crate::pending::{Pending, pending};
-use crate::process::ForkLocal;
 use crate::request::Request;
-use crate::seen::to_py_limit;
 use crate::site::Site;
 use crate::slots::Slots;
 use crate::spec::template;

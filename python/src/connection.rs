@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use sluice::client;
 
-use crate::process::ForkLocal;
+use crate::fork_local::ForkLocal;
 use crate::wait::{on_exit, wait};
 use crate::{locked, logs};
 
@@ -101,7 +101,7 @@ pub(crate) fn _after_fork() {
             std::mem::forget(local);
         }
     }
-    crate::process::on_fork();
+    crate::fork_local::on_fork();
 }
 
 /// Closes all clients at process exit, releasing their held and pooled claims.

@@ -12,8 +12,8 @@ use sluice::client::{
 };
 use sluice::ledger::Reason;
 
-use crate::asked::ErrorContext;
-use crate::seen::to_py_limit;
+use crate::limit_status::to_py_limit;
+use crate::request_args::ErrorContext;
 
 /// Creates an exception of the named class in `sluice._errors`.
 pub(crate) fn exception(py: Python<'_>, class: &str, message: impl Into<String>) -> PyErr {

@@ -17,12 +17,12 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
-use crate::entered::{self, Entry};
 use crate::ready::{done, resolved};
 use crate::request::Request;
 use crate::site::{Site, code_of, frame, in_destructor, line_of};
 use crate::slots::Slots;
-use crate::{acquired, watch};
+use crate::with_blocks::{self, Entry};
+use crate::{cancel_on_loss, thread_holds};
 
 /// The most recent lookup of `__exit__` on a thread.
 #[derive(Clone, Copy)]
@@ -117,9 +117,9 @@ impl Exit {
             Some(entry) => entry.slots.get().end_block(entry.watch.as_deref(), &error),
             None => Err(not_acquired(&owner)),
         };
-        match entered::remove_if(self.id, |entry| entry.owner.is(&owner)) {
+        match with_blocks::remove_if(self.id, |entry| entry.owner.is(&owner)) {
             Some(entry) => end(Some(entry))?,
-            None => entered::release_any(&owner, end)?,
+            None => with_blocks::release_any(&owner, end)?,
         }
         Ok(match self.is_async {
             false => py.None(),
@@ -135,7 +135,7 @@ impl Drop for Exit {
         if LOOKUP.get().is_some_and(|lookup| lookup.id == self.id) {
             LOOKUP.set(None);
         }
-        let Some(mut entry) = entered::remove_if(self.id, |_| true) else {
+        let Some(mut entry) = with_blocks::remove_if(self.id, |_| true) else {
             return;
         };
         if entry.is_scoped {
@@ -144,7 +144,7 @@ impl Drop for Exit {
         } else {
             // The stack was discarded, as after `pop_all()`. The application calls `__exit__` directly.
             entry.is_reserved = false;
-            entered::insert(self.id, entry);
+            with_blocks::insert(self.id, entry);
         }
     }
 }
@@ -225,9 +225,9 @@ impl Entering {
         // A lock can be released inside its block, by any thread.
         let is_reserved = self.is_paired && self.owner.bind(py).is_instance_of::<Request>();
         let is_private = is_reserved && self.frame.is_some();
-        let caller = (!is_private).then(|| entered::caller(py)).transpose()?;
+        let caller = (!is_private).then(|| with_blocks::caller(py)).transpose()?;
         let watch = match self.is_async {
-            true => watch::register(py, held)?,
+            true => cancel_on_loss::register(py, held)?,
             false => None,
         };
         let entry = Entry {
@@ -240,14 +240,14 @@ impl Entering {
             is_scoped: self.is_scoped,
         };
         held.set_site(self.site.as_ref().map(|site| site.clone_ref(py)));
-        entered::insert(self.id, entry);
+        with_blocks::insert(self.id, entry);
         Ok(())
     }
 
     /// Like [`Entering::register`], for `__enter__`.
     pub(crate) fn register_blocking(&self, slots: &Bound<'_, Slots>) -> PyResult<()> {
         if self.frame.is_none() {
-            acquired::record(slots.py(), slots.get())?;
+            thread_holds::record(slots.py(), slots.get())?;
         }
         self.register(slots)
     }

@@ -7,8 +7,8 @@ use std::sync::{Mutex, OnceLock};
 use pyo3::prelude::*;
 use sluice::client::{self, Token};
 
+use crate::fork_local::ForkLocal;
 use crate::locked;
-use crate::process::ForkLocal;
 use crate::site::{Site, warn};
 use crate::wait::is_exiting;
 

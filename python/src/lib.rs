@@ -31,32 +31,32 @@
 //! - No lock of this crate is held while Python code runs or a thread waits.
 //! - A forked child leaks the values that it inherited instead of dropping them.
 
-mod acquired;
-mod asked;
+mod cancel_on_loss;
 mod client;
 mod connection;
-mod current;
-mod entered;
+mod default_client;
 mod errors;
 mod exit;
-mod green;
+mod fork_local;
+mod gevent;
 mod guard;
 mod held;
+mod limit_status;
 mod lock;
 mod locks;
 mod logs;
 mod options;
 mod pending;
-mod process;
 mod ready;
 mod request;
-mod seen;
+mod request_args;
 mod site;
 mod slots;
 mod spec;
+mod thread_holds;
 mod time;
 mod wait;
-mod watch;
+mod with_blocks;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -140,10 +140,10 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
     module.add_function(wrap_pyfunction!(site::warn, module)?)?;
-    module.add_function(wrap_pyfunction!(current::_use, module)?)?;
-    module.add_function(wrap_pyfunction!(current::_current, module)?)?;
+    module.add_function(wrap_pyfunction!(default_client::_use, module)?)?;
+    module.add_function(wrap_pyfunction!(default_client::_current, module)?)?;
     module.add_function(wrap_pyfunction!(connection::_after_fork, module)?)?;
     module.add_function(wrap_pyfunction!(connection::_close_all, module)?)?;
-    module.add_function(wrap_pyfunction!(current::_cycles, module)?)?;
+    module.add_function(wrap_pyfunction!(default_client::_cycles, module)?)?;
     Ok(())
 }

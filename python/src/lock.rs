@@ -7,11 +7,11 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
-use crate::entered::{self, Entry};
 use crate::exit::{Entering, ExitDescriptor, not_acquired};
 use crate::pending::{Pending, settled};
 use crate::request::Request;
 use crate::slots::Slots;
+use crate::with_blocks::{self, Entry};
 
 /// Base class of `sluice.Lock`, which provides the attribute `_request`.
 #[pyclass(frozen, subclass, module = "sluice._sluice")]
@@ -23,7 +23,7 @@ fn request<'py>(lock: &Bound<'py, LockBase>) -> PyResult<Bound<'py, Request>> {
 
 /// Starts a release, which completes even if the result is dropped.
 fn releasing(lock: &Bound<'_, LockBase>) -> PyResult<Pending> {
-    entered::release_any(lock, |entry: Option<Entry>| {
+    with_blocks::release_any(lock, |entry: Option<Entry>| {
         let entry = entry.ok_or_else(|| not_acquired(lock))?;
         let releasing = entry.slots.get().releasing();
         if let Some(watch) = &entry.watch {
@@ -79,6 +79,6 @@ impl LockBase {
 
     /// Returns whether this object is acquired, for `threading.Condition`.
     fn _is_owned(slf: &Bound<'_, Self>) -> bool {
-        entered::has_entry(slf)
+        with_blocks::has_entry(slf)
     }
 }

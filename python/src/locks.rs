@@ -7,8 +7,8 @@ use sluice::api::LockSpec;
 use sluice::client::{self, LockError, LockManager as _};
 
 use crate::errors::{exception, lock_error};
+use crate::fork_local::ForkLocal;
 use crate::pending::{Pending, pending};
-use crate::process::ForkLocal;
 use crate::time::limit;
 
 /// Wraps the SDK's lock manager.

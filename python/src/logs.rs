@@ -20,8 +20,8 @@ use tracing::span::{Attributes, Id, Record as Values};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
+use crate::fork_local::generation;
 use crate::locked;
-use crate::process::generation;
 use crate::wait::is_exiting;
 
 /// Queue capacity. On overflow the oldest record is dropped.

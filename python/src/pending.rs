@@ -25,9 +25,9 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 
-use crate::process::ForkLocal;
+use crate::cancel_on_loss::Watch;
+use crate::fork_local::ForkLocal;
 use crate::wait::wait;
-use crate::watch::Watch;
 use crate::{locked, push_pruning};
 
 /// Converts the output of a future to a Python object.

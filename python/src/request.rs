@@ -8,19 +8,19 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{self, Explanation, Token};
 
-use crate::acquired::{by_this_thread, record as note_acquired};
-use crate::asked::{AcquireResult, Acquiring, ErrorContext, RequestArgs};
 use crate::client::Client;
-use crate::current::current;
-use crate::entered::enclosing_tokens;
+use crate::default_client::current;
 use crate::errors::not_granted;
 use crate::exit::{Entering, ExitDescriptor};
 use crate::logs;
 use crate::pending::{Pending, pending, settled};
 use crate::ready::resolved;
+use crate::request_args::{AcquireResult, Acquiring, ErrorContext, RequestArgs};
 use crate::site::Site;
 use crate::slots::Slots;
+use crate::thread_holds::{by_this_thread, record as note_acquired};
 use crate::wait::{poll_once, wait};
+use crate::with_blocks::enclosing_tokens;
 
 /// An all-or-nothing request for slots and locks.
 #[pyclass(frozen, module = "sluice")]

@@ -7,12 +7,12 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyTuple;
 use sluice::client::{self, LeaseState, Loss, Token};
 
+use crate::cancel_on_loss::{Watch, register};
 use crate::errors::{exception, invalid, lost, not_released};
 use crate::held::{Held, describe};
 use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
 use crate::site::{Site, in_destructor};
-use crate::watch::{Watch, register};
 use crate::{locked, logs};
 
 /// Held slots and locks. Garbage collection releases them with a `RuntimeWarning`.

@@ -18,7 +18,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::green;
+use crate::gevent;
 
 /// How often a waiting thread checks for interruption. A signal wakes the main thread immediately,
 /// unless it arrives just before the wait. Asynchronous exceptions from other threads, such as
@@ -66,9 +66,9 @@ where
     }
     // Greenlets no longer run during process exit.
     if !is_exiting()
-        && let Some(gevent_waker) = green::gevent_waker(py)?
+        && let Some(gevent_waker) = gevent::gevent_waker(py)?
     {
-        return green::wait(&gevent_waker, future);
+        return gevent::wait(&gevent_waker, future);
     }
     let socket = is_main_thread(py)?.then(SocketWaker::new).transpose()?;
     let waker = match &socket {

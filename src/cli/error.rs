@@ -1,7 +1,7 @@
 //! The error type shared by all subcommands, and its mapping to exit codes.
 
+use crate::cli::api_error;
 use crate::cli::exit;
-use crate::cli::refusal;
 
 /// An error returned by a subcommand.
 #[derive(Debug, thiserror::Error)]
@@ -13,7 +13,7 @@ pub enum CliError {
     #[error(transparent)]
     Run(#[from] crate::controller::RunError),
     /// A request to the API server failed.
-    #[error("{what}: {}", refusal::describe(source))]
+    #[error("{what}: {}", api_error::describe(source))]
     Server {
         /// The failed operation, such as `failed to read limit team/db`.
         what: String,

@@ -19,46 +19,27 @@
 // `eprintln!` panics if stderr cannot be written. Use `output::print_stderr` instead.
 #![deny(clippy::disallowed_macros)]
 
-mod acquire;
-mod check;
-mod complete;
-mod completion;
-mod controller;
-mod create;
+mod api_error;
+mod args;
+mod commands;
 mod error;
 mod exit;
-mod generate;
-mod get;
-mod holders;
-mod instead;
-mod limits;
+#[cfg(test)]
+mod fixtures;
+mod kubectl_plugin;
 mod live;
-mod look;
-mod manual;
-mod memory;
 mod objects;
 mod output;
-mod pause;
-mod plugin;
-mod quarantine;
-mod queue;
-mod rate_limit;
-mod refusal;
-mod release;
-mod report;
-mod run;
-#[cfg(test)]
-mod samples;
-mod set;
-mod table;
-mod top;
-mod ui;
-mod ungate_all;
-mod until;
-mod why;
+mod poll;
+mod query;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use commands::{
+    acquire, check, completion, controller, create, generate, get, holders, limits, pause,
+    quarantine, queue, rate_limit, release, report, run, set, top, ui, ungate_all, unsupported,
+    why,
+};
 pub use error::CliError;
 
 /// Concurrency limits and locks for Kubernetes.
@@ -121,13 +102,13 @@ enum Subcommands {
     Completion(completion::Arguments),
     /// Explain how to delete a limit or lock.
     #[command(hide = true, aliases = ["remove", "rm"])]
-    Delete(instead::UnsupportedArgs),
+    Delete(unsupported::UnsupportedArgs),
     /// Explain how to free a lock.
     #[command(hide = true, aliases = ["force-unlock", "steal"])]
-    Unlock(instead::UnsupportedArgs),
+    Unlock(unsupported::UnsupportedArgs),
     /// Spawn the command of `sluice run` and terminate it before the lease expires.
     #[command(hide = true, name = run::guardian::NAME)]
-    Guardian(run::guard::Pipes),
+    Guardian(run::guardian_main::Pipes),
     /// Record the signals sent to the process group of `sluice run`.
     #[command(hide = true, name = run::witness::NAME)]
     Witness,
@@ -149,7 +130,7 @@ enum Subcommands {
 pub fn main() -> u8 {
     run::descriptors::record_inherited(&[]);
     run::signals::reset_sigchld();
-    if plugin::try_complete(Cli::command) {
+    if kubectl_plugin::try_complete(Cli::command) {
         return 0;
     }
     let command = parse_args().command;
@@ -181,21 +162,21 @@ pub fn main() -> u8 {
 }
 
 fn parse_args() -> Cli {
-    let (mut command, matches) = plugin::matches(Cli::command());
+    let (mut command, matches) = kubectl_plugin::matches(Cli::command());
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
 /// Escapes an error message for the terminal, preserving line breaks. Messages may contain text
 /// from other users.
 fn escape_lines(text: &str) -> String {
-    let escaped: Vec<String> = text.lines().map(table::printable).collect();
+    let escaped: Vec<String> = text.lines().map(output::table::printable).collect();
     escaped.join("\n")
 }
 
 fn dispatch(command: Subcommands) -> Result<u8, CliError> {
     match command {
         // These subcommands must start quickly and need no async runtime.
-        Subcommands::Guardian(pipes) => Ok(run::guard::run(&pipes)),
+        Subcommands::Guardian(pipes) => Ok(run::guardian_main::run(&pipes)),
         Subcommands::Witness => Ok(run::witness::run()),
         Subcommands::Watcher(arguments) => Ok(acquire::watcher::run(&arguments)),
         command => {
@@ -235,8 +216,8 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Controller(arguments) => controller::run(arguments).await,
         Subcommands::Quarantine(arguments) => quarantine::run(arguments).await,
         Subcommands::UngateAll(arguments) => ungate_all::run(arguments).await,
-        Subcommands::Delete(named) => instead::delete(&named),
-        Subcommands::Unlock(named) => instead::unlock(&named),
+        Subcommands::Delete(named) => unsupported::delete(&named),
+        Subcommands::Unlock(named) => unsupported::unlock(&named),
         Subcommands::Crds(arguments) => generate::crds(&arguments),
         Subcommands::Completion(arguments) => completion::run(&arguments, Cli::command()),
         Subcommands::ApiReference(arguments) => generate::reference(&arguments),

@@ -15,9 +15,9 @@ use tracing::{info, trace};
 use super::config::BATCH_MAX;
 use super::execute::Executor;
 use super::faults;
-use super::intake::DriverMessage;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
+use super::watches::DriverMessage;
 use crate::election::{Heartbeat, MandateSeen};
 use crate::ledger::{Command, Epoch, Ledger, Micros, Now, Tick};
 

@@ -14,12 +14,12 @@ use tracing::{debug, trace, warn};
 
 use super::config::{LISTS_IN_FLIGHT, PATCHES_IN_FLIGHT, READS_IN_FLIGHT, STATUS_WRITES_IN_FLIGHT};
 use super::events::EventSender;
-use super::intake::DriverMessage;
+use super::in_flight::InFlightLimiter;
 use super::kube_transport::SharedTransport;
-use super::lane::InFlightLimiter;
 use super::metrics::Metrics;
 use super::translate;
 use super::transport::{Address, Failure, Kind, Object, Subresource};
+use super::watches::DriverMessage;
 use crate::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Command, Effect, End, Found, HolderKind, Ledger,
     LimitConditions, LimitKey, Name, PatchOutcome, RequestPatch, RequestView, StatusWrite, Uid,

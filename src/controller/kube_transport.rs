@@ -18,7 +18,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tracing::warn;
 
-use super::reach::Connectivity;
+use super::connectivity::Connectivity;
 use super::translate::{self, JobWire, LimitWire, ParseGuard, PodWire};
 use super::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource, Transport,
@@ -28,7 +28,7 @@ use super::wire::{
     after_retry_delay, collection, event_manifest, failure, is_out_of_service, lease, lease_events,
     limit_kind, namespace, path, pod_metadata, resource, watched, within,
 };
-use super::{guards, lists, metadata, wire};
+use super::{lists, metadata, policy_check, wire};
 use crate::api::{names, served};
 use crate::apiserver::{self, JSON, JSON_PATCH};
 use crate::client::ServerClock;
@@ -234,7 +234,7 @@ impl Transport for KubeTransport {
 
     async fn list(&self, kind: Kind, namespace: Option<&Name>) -> Result<Vec<Object>, Failure> {
         if kind == Kind::Policy {
-            return within(REQUEST_TIMEOUT, guards::list_enforced(&self.client)).await?;
+            return within(REQUEST_TIMEOUT, policy_check::list_enforced(&self.client)).await?;
         }
         if kind == Kind::Job {
             return self.list_jobs(namespace).await;

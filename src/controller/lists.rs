@@ -18,8 +18,8 @@ use kube::runtime::watcher::{Config, Error, Event};
 use serde::de::DeserializeOwned;
 use tracing::debug;
 
-use super::pace::with_backoff;
 use super::transport::Failure;
+use super::watch_backoff::with_backoff;
 use super::wire::{after_retry_delay, within};
 
 /// Timeout for the next page or item of a list.

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tracing::error;
 
 use self::limits::{GaugeSnapshot, LimitCollector};
-use super::refusals::AdmissionDenials;
+use super::admission_denials::AdmissionDenials;
 use super::transport::Failure;
 use crate::ledger::{Ledger, Span, Stats};
 

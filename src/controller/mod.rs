@@ -13,32 +13,32 @@
 //! the mandate that every write requires. All API access goes through the `transport::Transport`
 //! trait. Tested by `tests/it` on a real control plane.
 
-mod candidacy;
+mod admission_denials;
 mod config;
-mod crds;
+mod connectivity;
+mod crd_check;
 mod driver;
 mod events;
 mod execute;
 mod faults;
-mod guards;
 mod http_server;
-mod intake;
+mod in_flight;
 mod intercepted;
 mod kube_transport;
-mod lane;
+mod leader_election;
 mod leader_only;
 pub(crate) mod lists;
 mod metadata;
 mod metrics;
-mod pace;
-mod reach;
-mod refusals;
+mod policy_check;
 mod run;
 mod sweep;
 #[doc(hidden)]
 pub mod translate;
 #[doc(hidden)]
 pub mod transport;
+mod watch_backoff;
+mod watches;
 mod wire;
 
 pub use config::{Config, Election};

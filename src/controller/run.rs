@@ -12,16 +12,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
-use super::candidacy::{self, Candidacy};
 use super::config::{Config, DRAIN_TIMEOUT, Election, INBOX_MAX, RELEASE_TIMEOUT, TERMS_MAX};
 use super::driver::Driver;
 use super::execute::Executor;
 use super::http_server::{self, Endpoint, EndpointState, ServerHandle};
-use super::intake::{self, DriverMessage};
 use super::kube_transport::SharedTransport;
+use super::leader_election::{self, Candidacy};
 use super::metrics::Metrics;
 use super::transport::{Kind, Transport};
-use super::{crds, events, faults, guards, leader_only, sweep};
+use super::watches::{self, DriverMessage};
+use super::{crd_check, events, faults, leader_only, policy_check, sweep};
 use crate::client::random;
 use crate::election::{Heartbeat, Loss};
 use crate::ledger::{Ledger, Name, Options};
@@ -101,9 +101,9 @@ pub async fn run(
     let mandate = candidacy.as_ref().map(|it| it.mandate.clone());
     let (terms, terms_rx) = mpsc::channel(TERMS_MAX);
     if let Some(election) = &config.election {
-        tasks.spawn(candidacy::announce(
+        tasks.spawn(leader_election::announce(
             Arc::clone(&transport),
-            candidacy::address(election),
+            leader_election::address(election),
             process.as_str().into(),
             terms_rx,
             event_sender.clone(),
@@ -119,14 +119,14 @@ pub async fn run(
     if !config.guards.is_empty() {
         let guards = config.guards.iter().map(|it| it.as_str().into()).collect();
         let inbox = sender.clone();
-        tasks.spawn(guards::check_periodically(
+        tasks.spawn(policy_check::check_periodically(
             Arc::clone(&transport),
             guards,
             inbox,
             unguarded,
         ));
     }
-    tasks.spawn(crds::check_periodically(
+    tasks.spawn(crd_check::check_periodically(
         Arc::clone(&transport),
         sender.clone(),
     ));
@@ -209,7 +209,7 @@ async fn drive(
     let done = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => false,
-        loss = candidacy::ended(&mut candidacy) => return Err(deposed(loss)),
+        loss = leader_election::ended(&mut candidacy) => return Err(deposed(loss)),
         () = &mut driving => true,
     };
     if done && !*stop_requested.borrow() {
@@ -218,7 +218,7 @@ async fn drive(
     if !done {
         tokio::select! {
             biased;
-            loss = candidacy::ended(&mut candidacy) => return Err(deposed(loss)),
+            loss = leader_election::ended(&mut candidacy) => return Err(deposed(loss)),
             drained = tokio::time::timeout(DRAIN_TIMEOUT, &mut driving) => if drained.is_err() {
                 warn!("timed out waiting for responses; the next leader will check which writes were applied");
             }
@@ -259,7 +259,7 @@ fn start_watches(
     let mut watch = |kind, scope: &Option<Name>| {
         let (transport, scope) = (Arc::clone(transport), scope.clone());
         let (driver, metrics) = (driver.clone(), metrics.clone());
-        tasks.spawn(intake::watch(transport, kind, scope, driver, metrics));
+        tasks.spawn(watches::watch(transport, kind, scope, driver, metrics));
         lists += 1;
     };
     for scope in scopes {

@@ -18,13 +18,13 @@
 //! `tests/it/policies` runs the same cases against both the policies and this webhook on real API
 //! servers.
 
-mod bundle;
+mod ca_bundle;
+mod ca_injector;
 mod certificate;
 mod mutate;
 mod mutate_job;
 mod review;
 mod server;
-mod trust;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl Webhook {
         let (stopping, stopping_rx) = watch::channel(false);
         let mut tasks = JoinSet::new();
         tasks.spawn(server::serve(listener, identity_rx, stopping_rx));
-        let trust = trust::CaInjector {
+        let trust = ca_injector::CaInjector {
             client,
             clock,
             settings,

@@ -62,7 +62,7 @@ fn every_proof_that_is_named_exists() {
     );
 }
 
-/// The tests that a document names by file, as in `crates/core/src/request/end.rs::the_truth_table`.
+/// The tests that a document names by file, as in `crates/core/src/request/termination.rs::the_truth_table`.
 fn tests_by_file(text: &str) -> Vec<(&str, &str)> {
     text.split('`')
         .skip(1)
@@ -122,7 +122,7 @@ fn every_reason_and_every_metric_is_explained() {
             ("docs/reasons.md", "`"),
         ),
         (
-            "src/cli/release/record.rs",
+            "src/cli/commands/release/record.rs",
             "\"reason\":",
             1,
             ("docs/reasons.md", "`"),
@@ -152,13 +152,13 @@ fn every_reason_and_every_metric_is_explained() {
 
 #[test]
 fn a_made_up_test_is_noticed() {
-    let text = "| a | `crates/core/src/request/end.rs::the_truth_table`, `crates/core/src/request/end.rs::the_truth` and \
-                `crates/core/src/request/ends.rs::the_truth_table` | `test_of_prefect` |";
+    let text = "| a | `crates/core/src/request/termination.rs::the_truth_table`, `crates/core/src/request/termination.rs::the_truth` and \
+                `crates/core/src/request/terminations.rs::the_truth_table` | `test_of_prefect` |";
     assert_eq!(
         unknown_tests(text, repository()),
         [
-            "crates/core/src/request/end.rs::the_truth",
-            "crates/core/src/request/ends.rs::the_truth_table"
+            "crates/core/src/request/termination.rs::the_truth",
+            "crates/core/src/request/terminations.rs::the_truth_table"
         ]
     );
 }

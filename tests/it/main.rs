@@ -38,7 +38,7 @@ mod recovery;
 mod release;
 mod scenarios;
 mod sdk;
-#[path = "../sdk_bodies/mod.rs"]
-mod sdk_bodies;
 mod sdk_docs;
+#[path = "../sdk_shared/mod.rs"]
+mod sdk_shared;
 mod support;

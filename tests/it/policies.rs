@@ -31,19 +31,19 @@ macro_rules! by_policy_and_webhook {
 
 mod attempt;
 mod beta;
-mod cage;
 mod claims;
 mod collectors;
 mod creation;
-mod end;
 mod examples;
-mod front;
 mod grammar;
 mod guard;
 mod hint;
 mod jobs;
+mod least_privilege;
 mod manifests;
 mod older;
 mod plane;
 mod replicas;
+mod service_proxy;
+mod termination;
 mod types;

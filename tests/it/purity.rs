@@ -54,14 +54,17 @@ fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
     }
 }
 
-/// Source folders, each with its modules from the ground up: a module uses only those before it. Modules that are not named
-/// stand above all.
-const HOUSES: [(&str, &str); 5] = [
+/// Source folders, each with its modules from the lowest layer to the highest. A module may use only
+/// earlier ones. Unlisted modules form the top layer.
+const LAYERS: [(&str, &str); 5] = [
     (
         "crates/api/src",
         "duration key names rules spec request status granted limit claim lock",
     ),
-    ("crates/core/src", "data messages limit queue request"),
+    (
+        "crates/core/src",
+        "data messages limit queue request ledger",
+    ),
     (
         "crates/client/src",
         "data convert store cluster embedded hold engine claim reuse client",
@@ -69,19 +72,19 @@ const HOUSES: [(&str, &str); 5] = [
     ("src", "connections listen election controller webhook cli"),
     (
         "src/cli",
-        "exit refusal until memory table error objects output look run why live",
+        "exit api_error poll error objects output args query live commands",
     ),
 ];
 /// Folders of the ledger that have state.
 const WITH_STATE: [&str; 3] = ["limit", "queue", "request"];
 
 /// The code of all files of a module, without their tests.
-fn module(house: &Path, name: &str) -> Vec<(String, String)> {
-    let file = house.join(format!("{name}.rs"));
+fn module(folder: &Path, name: &str) -> Vec<(String, String)> {
+    let file = folder.join(format!("{name}.rs"));
     let mut found: Vec<PathBuf> = Some(file).into_iter().filter(|it| it.is_file()).collect();
-    let mut folders = vec![house.join(name)];
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = std::fs::read_dir(folder) else {
+    let mut folders = vec![folder.join(name)];
+    while let Some(next) = folders.pop() {
+        let Ok(entries) = std::fs::read_dir(next) else {
             continue;
         };
         for path in entries.map(|it| it.unwrap().path()) {
@@ -94,7 +97,10 @@ fn module(house: &Path, name: &str) -> Vec<(String, String)> {
     assert!(!found.is_empty(), "there is no module {name}");
     let is_code = |path: &PathBuf| {
         let path = path.to_string_lossy();
-        path.ends_with(".rs") && !path.contains("_tests")
+        path.ends_with(".rs")
+            && !path.contains("_tests")
+            && !path.contains("/tests/")
+            && !path.ends_with("/tests.rs")
     };
     found.retain(is_code);
     let read = |path: PathBuf| {
@@ -106,8 +112,8 @@ fn module(house: &Path, name: &str) -> Vec<(String, String)> {
 }
 
 /// How code names the modules of a source folder.
-fn path_of(house: &str) -> String {
-    let inside = house.rsplit_once("src").map_or("", |(_, inside)| inside);
+fn path_of(folder: &str) -> String {
+    let inside = folder.rsplit_once("src").map_or("", |(_, inside)| inside);
     format!("crate{}::", inside.replace('/', "::"))
 }
 
@@ -159,8 +165,8 @@ fn sources(folder: &str) -> Vec<(String, String)> {
 
 #[test]
 fn no_module_uses_one_that_stands_above_it() {
-    for (house, order) in HOUSES {
-        let (root, path) = (repository().join(house), path_of(house));
+    for (folder, order) in LAYERS {
+        let (root, path) = (repository().join(folder), path_of(folder));
         let order: Vec<&str> = order.split(' ').collect();
         let is_module =
             |name: &str| root.join(name).is_dir() || root.join(format!("{name}.rs")).is_file();
@@ -185,7 +191,7 @@ fn no_module_uses_one_that_stands_above_it() {
                 for used in named_in(&code, &path) {
                     assert!(
                         may_use.contains(&used.as_str()) || !is_module(&used),
-                        "{file} uses `{used}`, which stands above {name}"
+                        "{file} uses `{used}`, which is in a higher layer than {name}"
                     );
                 }
             }
@@ -195,9 +201,9 @@ fn no_module_uses_one_that_stands_above_it() {
 
 #[test]
 fn the_ledgers_folders_name_each_other_in_full() {
-    let (house, order) = HOUSES[1];
+    let (folder, order) = LAYERS[1];
     for name in order.split(' ') {
-        for (file, code) in module(&repository().join(house), name) {
+        for (file, code) in module(&repository().join(folder), name) {
             assert!(
                 !code.contains("super::super"),
                 "{file} leaves its folder by `super::super`: say `crate::…`"

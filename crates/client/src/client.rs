@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::data::{Draft, Keys, LimitStatus, Pod, Wanted};
 use crate::engine::{DrainReport, Engine};
 use crate::reuse::{RateDebt, ReuseCache};
-use crate::store::{Pace, Store, why};
+use crate::store::{Pace, Store, explain};
 
 /// A handle for acquiring slots and locks.
 ///
@@ -142,7 +142,7 @@ impl Client {
         let wanted = keys.into_iter().map(|key| Wanted { lock, key });
         let wanted: Vec<Wanted> = wanted.collect();
         let query =
-            |store: Arc<dyn Store>| async move { why::statuses(store.as_ref(), &wanted).await };
+            |store: Arc<dyn Store>| async move { explain::statuses(store.as_ref(), &wanted).await };
         self.engine().call_store(query).await.unwrap_or_default()
     }
 
@@ -157,7 +157,7 @@ impl Client {
     pub async fn obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
         let query = |store: Arc<dyn Store>| async move {
-            why::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
+            explain::explain(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
         self.engine().call_store(query).await.unwrap_or_default().0
     }
@@ -168,7 +168,7 @@ impl Client {
     pub async fn brief_obstacles(&self, wanted: Vec<Wanted>, waited: Duration) -> String {
         let claim = self.engine().claim_for(&wanted);
         let query = |store: Arc<dyn Store>| async move {
-            why::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
+            explain::brief(store.as_ref(), &wanted, waited, claim.as_deref()).await
         };
         self.engine().call_store(query).await.unwrap_or_default()
     }

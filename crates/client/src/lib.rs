@@ -68,12 +68,12 @@ mod engine;
 mod hold;
 mod locks;
 mod rate;
+mod rate_charge;
 mod request;
 mod reuse;
 mod scope;
 #[doc(hidden)]
 pub mod store;
-mod taking;
 mod wait;
 mod worker;
 
@@ -110,7 +110,7 @@ pub use rate::RateLimit;
 pub use request::{LimitTemplate, Request};
 pub use scope::Scope;
 #[doc(hidden)]
-pub use store::{Store, at_once as in_process};
+pub use store::{Store, in_process};
 pub use tokio_util::sync::CancellationToken;
 pub use wait::{Outcome, Wait};
 pub use worker::{Worker, WorkerUnknown};
@@ -123,7 +123,7 @@ pub use data::LeaseState as Belief;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `in_process`")]
 pub mod direct {
-    pub use crate::store::at_once::*;
+    pub use crate::store::in_process::*;
 }
 
 /// A deprecated alias for [`CancellationToken`].

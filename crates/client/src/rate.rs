@@ -10,9 +10,9 @@ use crate::acquire::full_if_timed_out;
 use crate::client::Client;
 use crate::data::{AcquireError, Draft, Explanation, Keys, TryAcquireError, locked};
 use crate::hold::ScopeTracker;
+use crate::rate_charge::{READ_TIMEOUT, take};
 use crate::request::Request;
 use crate::reuse::Spend;
-use crate::taking::{READ_TIMEOUT, take};
 use sluice_api::claim::{ClaimIfMissing, ClaimKind};
 use sluice_api::key::QualifiedKey;
 

@@ -10,17 +10,17 @@
 //!
 //! These modules never write to the API server, and every view is a pure function of a snapshot.
 
-pub(super) mod closer;
-mod known;
-pub(super) mod lines;
-pub(super) mod past;
-pub(super) mod picture;
-mod pulse;
+mod cache;
+pub(super) mod detail_loader;
+pub(super) mod history;
+pub(super) mod limit_row;
+pub(super) mod live_snapshot;
+mod problems;
 mod rates;
 pub(super) mod request;
 pub(super) mod request_row;
 mod search;
-mod troubles;
+mod server_health;
 pub(super) mod views;
 pub(super) mod watches;
 

@@ -1,7 +1,7 @@
 //! Extrapolates rate limit usage. A status holds the usage at the time it was written, so the
 //! refill since then is computed here.
 
-use crate::cli::look::{limits, rows};
+use crate::cli::query::{limits, rows};
 use crate::ledger::{LimitObject, Micros};
 
 /// Returns the number of unavailable slots: those in use, plus external usage.

@@ -5,11 +5,11 @@
 
 use serde::Serialize;
 
-use super::picture::LiveSnapshot;
+use super::live_snapshot::LiveSnapshot;
 use super::rates::unavailable;
 use super::request_row::{self, RequestRow};
-use crate::cli::look::explain::{self, Explanation, State};
-use crate::cli::look::request::RequestInfo;
+use crate::cli::query::explain::{self, Explanation, State};
+use crate::cli::query::request::RequestInfo;
 use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// The details of one pod, claim or Job.

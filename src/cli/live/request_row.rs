@@ -5,11 +5,11 @@
 
 use serde::Serialize;
 
-use super::picture::LiveSnapshot;
-use crate::cli::look::request::RequestInfo;
-use crate::cli::look::rows;
-use crate::cli::look::told::request_status;
-use crate::cli::look::words::{self, Time};
+use super::live_snapshot::LiveSnapshot;
+use crate::cli::output::format::{self, Time};
+use crate::cli::query::request::RequestInfo;
+use crate::cli::query::request_status::request_status;
+use crate::cli::query::rows;
 use crate::ledger::{
     Amount, LimitKey, LimitObject, RequestPhase, RequestState, RequestStatus, Waiter,
 };
@@ -74,7 +74,7 @@ impl RequestRow {
 
     /// Returns the name in command-line form.
     pub(in crate::cli) fn short(&self) -> String {
-        words::short(self.kind, &self.name)
+        format::short(self.kind, &self.name)
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
 
 /// Splits an amount into a slot count or a lock mode.
 fn parts(amount: Amount) -> (Option<u64>, Option<String>) {
-    let (slots, mode) = words::parts(amount);
+    let (slots, mode) = format::parts(amount);
     (slots.map(u64::from), mode)
 }
 

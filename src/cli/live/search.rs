@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use super::lines::{LiveLimitRow, limit_row, workers};
-use super::picture::LiveSnapshot;
+use super::limit_row::{LiveLimitRow, limit_row, workers};
+use super::live_snapshot::LiveSnapshot;
 use super::request_row::{self, ROWS_MAX, RequestRow};
-use crate::cli::look::kind;
-use crate::cli::look::request::{self, RequestInfo};
-use crate::cli::look::workload::Workload;
+use crate::cli::args::kind;
+use crate::cli::query::request::{self, RequestInfo};
+use crate::cli::query::workload::Workload;
 use crate::ledger::{LimitObject, Name};
 
 /// The results of a search.

@@ -3,18 +3,18 @@
 
 use serde::Serialize;
 
-use super::lines::{LiveLimitRow, limit_row, limit_rows, workers};
-use super::past::Sample;
-use super::picture::LiveSnapshot;
+use super::history::Sample;
+use super::limit_row::{LiveLimitRow, limit_row, limit_rows, workers};
+use super::live_snapshot::LiveSnapshot;
+use super::problems::{ProblemRow, problems};
 use super::request::{RequestDetail, request_detail};
 use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::search::{Matches, search};
-use super::troubles::{ProblemRow, problems};
-use crate::cli::look::remedy::set_slots;
-use crate::cli::look::request::{self, RequestInfo};
-use crate::cli::look::rows;
-use crate::cli::look::target::qualified_args;
-use crate::cli::look::words::Time;
+use crate::cli::args::target::qualified_args;
+use crate::cli::output::format::Time;
+use crate::cli::query::request::{self, RequestInfo};
+use crate::cli::query::rows;
+use crate::cli::query::suggest::set_slots;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
 /// The location that a view displays.

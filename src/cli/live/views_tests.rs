@@ -3,16 +3,16 @@
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
-use super::lines::LiveLimitRow;
-use super::picture::LiveSnapshot;
+use super::limit_row::LiveLimitRow;
+use super::live_snapshot::LiveSnapshot;
+use super::problems::ProblemRow;
 use super::rates::ObservedLimit;
 use super::request::RequestDetail;
 use super::request_row::RequestRow;
-use super::troubles::ProblemRow;
 use super::views::{All, Limit, Route, View, commands, view};
-use crate::cli::look::controllers::{ControllerHealth, Controllers};
-use crate::cli::look::rows;
-use crate::cli::samples::{self, NOW, limit, live_snapshot, lock, waiting};
+use crate::cli::fixtures::{self, NOW, limit, live_snapshot, lock, waiting};
+use crate::cli::query::controller_health::{ControllerHealth, Controllers};
+use crate::cli::query::rows;
 use crate::ledger::{HolderKind, LimitKey, LimitKind, Micros};
 
 fn slots(text: &str) -> Value {
@@ -332,7 +332,7 @@ fn slots_of_a_rate_are_used_until_they_come_back() {
         &[],
     );
     api.data["status"]["level"] = json!({"units": 50_000, "unitsPerSlot": 10_000});
-    let observed = ObservedLimit::new(samples::read(&api), NOW);
+    let observed = ObservedLimit::new(fixtures::read(&api), NOW);
     let used = |seconds: u64| rows::used(&observed.as_of(Micros(NOW.0 + seconds * 1_000_000)));
     assert_eq!([0, 9, 10, 25, 90].map(used), [5, 5, 4, 3, 0]);
 }

@@ -17,17 +17,19 @@ use kube::{Client, Resource};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::known::{ObjectCache, ObjectMap, Reflector, SharedCache, map_event};
-use super::past::SAMPLE_INTERVAL;
-use super::pulse;
+use super::cache::{ObjectCache, ObjectMap, Reflector, SharedCache, map_event};
+use super::history::SAMPLE_INTERVAL;
 use super::rates::ObservedLimit;
+use super::server_health;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
+use crate::cli::args::Scope;
+use crate::cli::args::connection;
 use crate::cli::error::{CliError, failed};
-use crate::cli::look::controllers::Controllers;
-use crate::cli::look::snapshot::Visibility;
-use crate::cli::look::waiting::HiddenRequests;
-use crate::cli::look::{Scope, claims, jobs, pods, server};
 use crate::cli::objects::PAGE_SIZE;
+use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::snapshot::Visibility;
+use crate::cli::query::waiting::HiddenRequests;
+use crate::cli::query::{claims, jobs, pods};
 use crate::client::{self, ServerClock};
 use crate::controller::lists::{self, Listable};
 use crate::controller::translate::{LimitWire, ParseGuard, PodWire, label_map, limit_of};
@@ -132,7 +134,7 @@ impl Live {
         live.watch_controllers();
         live.spawn_sampler();
         live.cache.lock().fresh_at = live.now();
-        let monitor = pulse::monitor(
+        let monitor = server_health::monitor(
             live.client.clone(),
             live.clock.clone(),
             live.cache.clone(),
@@ -284,7 +286,7 @@ impl Live {
         source: &WatchedKind,
         namespace: Option<&str>,
     ) -> Result<bool, CliError> {
-        let api = server::api::<DynamicObject>(&self.client, &source.1(), namespace);
+        let api = connection::api::<DynamicObject>(&self.client, &source.1(), namespace);
         match api.list(&ListParams::default().limit(1)).await {
             Ok(_) => Ok(true),
             Err(kube::Error::Api(status)) if status.code == 403 => Ok(false),
@@ -306,7 +308,7 @@ impl Live {
             ListScope::Namespace => Some(self.namespace.as_str()),
             ListScope::Nothing => return,
         };
-        let api = server::api::<K>(&self.client, &source.1(), namespace);
+        let api = connection::api::<K>(&self.client, &source.1(), namespace);
         let watch = move || lists::watch_pages(api.clone(), selected.clone(), PAGE_SIZE);
         let (cache, changed) = (self.cache.clone(), self.changed.clone());
         let mut restart = self.restart.subscribe();

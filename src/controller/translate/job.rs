@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::guarded::{MetaWire, Wire};
+use super::parse_guard::{MetaWire, Wire};
 use super::patch::{add, annotation_path, optional, record, request_tests, test};
 use super::pod::{from_metadata, has_request};
 use crate::api::names;

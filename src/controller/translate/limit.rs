@@ -8,7 +8,7 @@ use kube::api::DynamicObject;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::guarded::{MetaWire, Wire};
+use super::parse_guard::{MetaWire, Wire};
 use super::pod::version;
 use super::status;
 use crate::api::names;

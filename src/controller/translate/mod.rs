@@ -3,21 +3,19 @@
 //! A parse failure becomes a message for the user, never an error that stops the controller.
 //! Covered by round-trip tests here, and against real API server output in `tests/it`.
 
-mod child;
 mod claim;
-mod guarded;
 mod job;
 mod limit;
+mod parse_guard;
 mod patch;
 mod pod;
-mod pod_end;
+mod pod_termination;
 mod pod_wire;
 mod status;
+mod worker_limit;
 
-pub use child::{child_manifest, child_patch};
 pub(crate) use claim::ahead_operation;
 pub use claim::claim;
-pub(crate) use guarded::ParseGuard;
 #[cfg(feature = "cli")]
 pub(crate) use job::ExternalController;
 pub use job::{JobWire, LeftAlone, job};
@@ -26,6 +24,7 @@ pub(crate) use limit::RELEASES_MAX;
 pub(crate) use limit::label_map;
 pub use limit::limit;
 pub(crate) use limit::{LimitWire, limit_of};
+pub(crate) use parse_guard::ParseGuard;
 pub use patch::request_patch;
 pub(crate) use patch::{add, metadata_path, remove};
 pub use pod::pod;
@@ -34,6 +33,7 @@ pub(crate) use pod::{has_request, is_managed};
 pub(crate) use pod_wire::PodStatusWire;
 pub use pod_wire::PodWire;
 pub use status::{status_json, status_patch, words_patch};
+pub use worker_limit::{child_manifest, child_patch};
 
 #[cfg(test)]
 mod earlier_tests;

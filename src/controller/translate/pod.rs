@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::guarded::MetaWire;
-use super::pod_end::progress;
+use super::parse_guard::MetaWire;
+use super::pod_termination::progress;
 use super::pod_wire::{GateWire, PodWire};
 use super::status::micros;
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};

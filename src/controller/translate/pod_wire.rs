@@ -8,7 +8,7 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::guarded::{MetaWire, Wire};
+use super::parse_guard::{MetaWire, Wire};
 #[cfg(feature = "cli")]
 use crate::api::names;
 

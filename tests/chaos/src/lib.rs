@@ -32,20 +32,20 @@
 //! This crate makes no decisions about slots and knows only the annotations that users write.
 //! `tests/chaos.rs` runs a full round.
 
-mod borrowers;
-mod claimants;
+mod check;
+mod fixture;
 mod flags;
 mod fleet;
-mod judge;
-mod peace;
 mod plan;
 mod proxy;
+mod random_request;
+mod raw_clients;
+mod recovery;
 mod round;
+mod sdk_clients;
 mod store;
 mod tally;
-mod town;
 mod users;
-mod wish;
 
 pub use crate::flags::{CONTROLLER, Election};
 pub use crate::round::{Report, Settings, play};

@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use serde_json::json;
-use sluice_judge::{Assumptions, Belief};
+use sluice_checker::{Assumptions, Belief};
 use sluice_testenv::{ControlPlane, Error, Options, Result};
 use tokio::sync::RwLock;
 use tokio::time::Instant;
 
-use crate::borrowers;
-use crate::claimants::{self, Beliefs};
+use crate::check;
+use crate::fixture::Fixture;
 use crate::flags::{ENDED_CLAIMS_SECONDS, Election};
 use crate::fleet::Fleet;
-use crate::judge;
-use crate::peace::{Rest, outage, recover};
 use crate::plan::Plan;
+use crate::raw_clients::{self, Beliefs};
+use crate::recovery::{Rest, outage, recover};
+use crate::sdk_clients;
 use crate::store::{Era, Segment, Store};
 use crate::tally::{Counts, Tally};
-use crate::town::Fixture;
 use crate::users::Users;
 
 /// The settings of a round.
@@ -203,7 +203,7 @@ async fn on(
     let mut findings = fleet.findings().await;
     findings.extend(rest.stuck);
     let believed = beliefs.lock().map(|it| it.clone()).unwrap_or_default();
-    findings.extend(judge::check_round(&segments, &believed, &assumptions));
+    findings.extend(check::check_round(&segments, &believed, &assumptions));
     if !findings.is_empty() {
         keep(plane.directory(), &segments)?;
     }
@@ -271,9 +271,9 @@ async fn chaos(
     tally.note(&format!("seed {}: {plan:?}", settings.seed));
     let users = Users::new(fixture.clone(), dice.fork());
     let mut luck = dice.fork();
-    let programs = claimants::live(fixture, &mut luck, &world, beliefs);
+    let programs = raw_clients::live(fixture, &mut luck, &world, beliefs);
     let mut fortune = dice.fork();
-    let borrowers = borrowers::live(fixture, &mut fortune, &world, beliefs);
+    let borrowers = sdk_clients::live(fixture, &mut fortune, &world, beliefs);
     let blows = Arc::clone(fleet).suffer(begun, plan.blows);
     let quakes = store.suffer(begun, plan.quakes, fleet, &world);
     let time = async {

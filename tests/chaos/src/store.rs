@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sluice_judge::{History, Scope};
+use sluice_checker::{History, Scope};
 use sluice_testenv::history::Recording;
 use sluice_testenv::{Component, ControlPlane, Error, FakeNodes, NodeOptions, Result, Snapshot};
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep_until};
 
-use crate::claimants::wall_micros;
 use crate::fleet::Fleet;
 use crate::plan::Quake;
+use crate::raw_clients::wall_micros;
 use crate::tally::{Deed, Tally};
 
 /// How often to try to start a component that does not start the first time.

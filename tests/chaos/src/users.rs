@@ -16,11 +16,11 @@ use sluice_testenv::{EXIT_CODE, RUN_FOR, Result, STOP_AFTER};
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::store::Era;
-use crate::town::{
+use crate::fixture::{
     self, COMES_AND_GOES, FAMILY, Fixture, LIMITS, POISON, PROOF, RATED, SLOTS_MAX, TOOL,
 };
-use crate::wish;
+use crate::random_request;
+use crate::store::Era;
 
 /// The number of pods that have not ended, if the server accepts them fast enough.
 const LIVE_PODS: usize = 100;
@@ -114,7 +114,7 @@ impl Users {
             annotations[names::ON_TIMEOUT] = "Fail".into();
         }
         let labels = json!({(names::WORKER): format!("w{}", dice.u32(..3))});
-        let pod = town::pod(&name, &annotations, &labels)?;
+        let pod = fixture::pod(&name, &annotations, &labels)?;
         let pods = self.fixture.pods();
         // Without an answer the pod may exist all the same. The next list shows it.
         let created = answered(pods.create(&PostParams::default(), &pod)).await;
@@ -155,7 +155,7 @@ impl Users {
                 answered(limits.delete(COMES_AND_GOES, &how)).await;
             }
             17..=19 => {
-                let spec = town::spec_of(COMES_AND_GOES);
+                let spec = fixture::spec_of(COMES_AND_GOES);
                 let _ = timeout(PATIENCE, self.fixture.create_limit(COMES_AND_GOES, spec)).await;
             }
             20 | 21 => {
@@ -300,7 +300,7 @@ fn slots(dice: &mut Rng) -> String {
 }
 
 fn lock(dice: &mut Rng) -> String {
-    let (name, is_exclusive) = wish::lock(dice);
+    let (name, is_exclusive) = random_request::lock(dice);
     let mode = if is_exclusive { "exclusive" } else { "shared" };
     format!("{name}:{mode}")
 }

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use sluice::controller::translate;
+use sluice::ledger::audit;
 use sluice::ledger::{
     ChildOutcome, ClaimOptions, Command, Effect, Epoch, Found, HolderKind, Ledger, LimitKind,
     LimitObject, MemoryBounds, Micros, Now, Options, PatchOutcome, RequestView, Tick, Uid,
-    WriteOutcome, audit,
+    WriteOutcome,
 };
 
 /// With more effects from a single event, the ledger is taken to work without an end.

@@ -5,7 +5,7 @@ use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, SlotClaim, names};
 
-use super::stories::Space;
+use super::scenarios::Space;
 
 /// Claims take turns with a pod, one is renewed, all are given back; one is denied, and its user deletes it.
 pub(super) async fn claims_come_and_go(space: &Space) {

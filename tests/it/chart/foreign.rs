@@ -5,7 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::stories::Space;
+use super::scenarios::Space;
 
 /// A platform team gives a label to each pod and Job that lacks it, as Kyverno and Gatekeeper do by default also on updates. So
 /// it arrives with the controller's own writes.

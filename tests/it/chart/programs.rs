@@ -8,7 +8,7 @@ use serde_json::json;
 use sluice::client::{AcquireError, Client, ClientBuilder, Pod};
 
 use super::helm::RELEASE;
-use super::stories::Space;
+use super::scenarios::Space;
 
 /// How long a lease is: nothing here waits for its end.
 const LEASE: Duration = Duration::from_secs(600);

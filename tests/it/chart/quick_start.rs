@@ -4,7 +4,7 @@
 //! Skips the setup that the test environment already provides (kind, Docker, Helm), and
 //! `sluice top`, which needs a terminal.
 
-use super::stories::Space;
+use super::scenarios::Space;
 use crate::support::{PodFacts as _, Shell, commands};
 
 /// The documents, in the order in which a new user reads them.

@@ -17,15 +17,15 @@ use sluice::api::names;
 use super::audit::Rights;
 use super::helm::RELEASE;
 use super::rbac;
+use super::scenarios;
 use super::site::{MANY_START, Site};
 use super::stage::{api, asking};
-use super::stories;
 use crate::cli::check::findings;
 use crate::support::tools::ended;
 use crate::support::{PodFacts as _, Space, World};
 
 /// Namespaces of a site: one for each story, and one for what comes after.
-const NAMESPACES: usize = stories::NAMESPACES + 1;
+const NAMESPACES: usize = scenarios::NAMESPACES + 1;
 /// The account of the uninstall hook.
 const CLEANUP: &str = "sluice-cleanup";
 /// How often a user creates a pod during an uninstall.
@@ -35,7 +35,7 @@ const BETWEEN_COMERS: Duration = Duration::from_millis(50);
 #[ignore = "takes long: .ci/long runs it"]
 async fn cluster_wide() {
     let mut site = Site::cluster_wide(NAMESPACES, &[MANY_START]).await;
-    stories::all(&site.world, &site.audit).await;
+    scenarios::all(&site.world, &site.audit).await;
     site.people_hold_and_wait().await;
     let people = site.people().namespace().to_owned();
     site.looking_changes_nothing(&people, "third").await;
@@ -57,7 +57,7 @@ async fn cluster_wide() {
 async fn in_listed_namespaces() {
     let mut site = Site::for_namespaces(NAMESPACES, past_admission).await;
     site.a_pod_that_came_past_admission_counts().await;
-    stories::all(&site.world, &site.audit).await;
+    scenarios::all(&site.world, &site.audit).await;
     site.people_hold_and_wait().await;
     site.world.quiet().await;
     site.rights_are_all_used(&[&rbac::SERVED, &rbac::CLUSTER_SCOPED, &rbac::TURNS]);
@@ -66,7 +66,7 @@ async fn in_listed_namespaces() {
 
 /// Before the install a pod takes a slot that is not counted.
 async fn past_admission(world: &World) {
-    let space = world.space(stories::NAMESPACES);
+    let space = world.space(scenarios::NAMESPACES);
     space.limit_with("old", json!({"slots": 1})).await;
     space.pod("old").ungated().slots("old").create().await;
     space.running("old").await;
@@ -75,7 +75,7 @@ async fn past_admission(world: &World) {
 impl Site {
     /// The namespace for what comes after the stories.
     fn people(&self) -> &<World as Deref>::Target {
-        self.world.space(stories::NAMESPACES)
+        self.world.space(scenarios::NAMESPACES)
     }
 
     async fn a_pod_that_came_past_admission_counts(&self) {
@@ -209,7 +209,7 @@ impl Site {
         people.running("primary").await;
         let values = ["controller.maxPriority=5", MANY_START];
         self.upgrade(&values, async |world| {
-            let people = world.space(stories::NAMESPACES);
+            let people = world.space(scenarios::NAMESPACES);
             a_tenant_sees_that_no_controller_runs(people);
             people.end("first").await;
             people.succeeded("first").await;

@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt as _};
 use serde_json::json;
 use sluice::api::names;
-use sluice_judge::{Assumptions, check};
+use sluice_checker::{Assumptions, check};
 use sluice_testenv::{ControlPlane, EXIT_CODE, FakeNodes, NodeOptions, RUN_FOR};
 
 use super::audit::Audit;

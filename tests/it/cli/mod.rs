@@ -2,29 +2,29 @@
 //! kubeconfig, and its output is compared with the controller's actual behaviour.
 
 mod acquire;
-mod alike;
-mod alone;
-mod beyond_reach;
 mod change;
 pub(crate) mod check;
 mod claims;
 mod first_hour;
-mod followed;
 mod kubeconfig;
 mod live;
 mod log;
-mod look;
 mod lost;
+mod no_controller;
+mod no_overlap;
 mod options;
+mod other_user;
 mod outlive;
 mod pod;
 mod portable;
+mod query;
 mod recipes;
 mod release;
 mod report;
+mod request_status;
 mod run;
 mod server;
-mod told;
+mod transparency;
 mod ui;
 mod unhealthy;
 

@@ -4,8 +4,8 @@
 use kube::ResourceExt as _;
 
 use super::column;
-use super::followed::finds;
 use super::json as shown;
+use super::no_overlap::finds;
 use super::run::{DEAF, Running, UNTIL_GO, lives};
 use crate::support::World;
 use crate::support::tools::ended;

@@ -1,13 +1,13 @@
 //! Fault injection tests: controller crashes, competing controllers, API server failures and lost
 //! responses.
 
-mod answers;
 mod crash;
 mod everything;
 mod hung;
+mod lost_responses;
 mod outage;
-mod rivals;
 mod server;
+mod split_brain;
 mod stop;
 mod webhook;
 

@@ -11,8 +11,8 @@ use kube::api::{Api, ListParams};
 use serde_json::json;
 use sluice_testenv::ControlPlane;
 
-use super::front::ServiceProxy;
 use super::plane::{asking, create_dry, is_gated, patch_at};
+use super::service_proxy::ServiceProxy;
 use crate::chart::helm::{NAMESPACE, eventually};
 use crate::chart::process::{Process, Program};
 

@@ -47,7 +47,7 @@ async fn leases_that_were_deleted_by_hand_come_back() {
     // Until the controller sees that leases are missing, it may grant slots that look free. Afterwards all pods are counted.
     world.assume(|it| {
         it.written_by_hand(revision)
-            .except(sluice_judge::Invariant::Physical, passed)
+            .except(sluice_checker::Invariant::Physical, passed)
     });
     world
         .limit_is("gpu", "counts both again", |it| {

@@ -8,7 +8,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use sluice::api::{ClaimPhase, names};
-use sluice_judge::{Invariant, Kind, ObjectRef};
+use sluice_checker::{Invariant, Kind, ObjectRef};
 
 use crate::support::{World, install_crds, reason_of, repository};
 

@@ -8,7 +8,7 @@ use kube::api::ListParams;
 use sluice::client::{Client, EventKind, LeaseState};
 
 use super::stage::{builder, client, empty, finish_empty};
-use crate::sdk_bodies::Told;
+use crate::sdk_shared::Told;
 use crate::support::{PodFacts as _, World};
 
 #[tokio::test]

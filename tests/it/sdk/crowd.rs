@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::beliefs::HolderLog;
+use super::holder_log::HolderLog;
 use super::stage::{client, empty};
-use crate::sdk_bodies::Overlap;
+use crate::sdk_shared::Overlap;
 use crate::support::World;
 
 /// How many tasks acquire slots, unless [`CROWD`] is set.

@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde_json::json;
 use sluice::client::{AcquireError, Loss};
 
-use super::beliefs::HolderLog;
+use super::holder_log::HolderLog;
 use super::stage::{LEASE, client, empty, finish_empty};
 use crate::support::World;
 

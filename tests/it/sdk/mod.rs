@@ -5,13 +5,12 @@
 //! considered its lease valid.
 
 mod basics;
-mod beliefs;
 mod bursts;
 mod crowd;
+mod dead_process;
 mod dropping;
-mod ended;
-mod ending;
 mod faulty;
+mod holder_log;
 mod identity;
 mod ids;
 mod killed;
@@ -22,4 +21,5 @@ mod refusals;
 mod reuse;
 mod reuse_rate;
 mod shared;
+mod shutdown;
 mod stage;

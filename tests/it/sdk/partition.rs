@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sluice::client::{Client, Loss, Pod};
 
-use super::beliefs::HolderLog;
+use super::holder_log::HolderLog;
 use super::stage::{LEASE, builder, client, empty};
 use crate::support::{PodFacts as _, Proxy, Wire, World};
 

@@ -12,8 +12,8 @@ use kube::ResourceExt as _;
 use sluice::api::SlotClaim;
 use sluice::client::{AcquireError, Client, Loss, Pod};
 
-use super::beliefs::HolderLog;
 use super::faulty::{Call, Faulty};
+use super::holder_log::HolderLog;
 use super::stage::{LEASE, builder, client, finish_empty};
 use crate::support::World;
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use sluice::client::{Client, Loss};
 
 use super::stage::{Repeated, builder, client, empty, finish_empty};
-use crate::sdk_bodies::Overlap;
+use crate::sdk_shared::Overlap;
 use crate::support::World;
 
 /// Starts tasks that acquire slots all the time. Also returns a counter of those that hold at the same time.

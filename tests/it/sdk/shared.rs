@@ -5,7 +5,7 @@ use sluice::client::ClientBuilder;
 
 use super::stage::builder;
 use crate::all_sdk_tests;
-use crate::sdk_bodies::Stage;
+use crate::sdk_shared::Stage;
 use crate::support::World;
 
 /// How many letters of a test's name are part of its namespace's name, at most.

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::json;
-use sluice_judge::{Belief, History, Violation, check, check_beliefs, check_quiescent};
+use sluice_checker::{Belief, History, Violation, check, check_beliefs, check_quiescent};
 use sluice_testenv::RUN_FOR;
 use sluice_testenv::history::Recording;
 

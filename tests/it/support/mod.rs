@@ -14,36 +14,36 @@
 //! chart is not installed, so pods are created with the gate and label, as users do on clusters
 //! without Sluice's admission policies.
 
-mod act;
-mod bell;
+mod actions;
 pub(crate) mod browser;
 mod claim;
+mod control_plane;
 mod controller;
-mod dice;
 mod finish;
 mod limit;
+mod observe;
 mod orphans;
 mod paths;
 mod pod;
 mod policy;
 mod proxy;
-mod see;
+mod random_load;
 mod shell;
-mod stage;
 mod state;
 pub(crate) mod tools;
+mod watchdog;
 mod world;
 
-pub(crate) use self::act::dry_run;
+pub(crate) use self::actions::dry_run;
 pub(crate) use self::claim::{ClaimBuilder, SHORT_LEASE_SECONDS, phase_of, reason_of, tokens_of};
+pub(crate) use self::control_plane::{install_crds, ours_are_served};
 pub(crate) use self::controller::Fault;
-pub(crate) use self::dice::RandomLoad;
 pub(crate) use self::orphans::Registered;
 pub(crate) use self::paths::{SLUICE, repository, text_of};
 pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Proxy, Wire};
+pub(crate) use self::random_load::RandomLoad;
 pub(crate) use self::shell::{Shell, commands};
-pub(crate) use self::stage::{install_crds, ours_are_served};
 pub(crate) use self::world::{Plan, Space, World};
 
 /// How long anything may take before a test fails, in seconds. It is far more than needed, also on a busy machine. Tests of

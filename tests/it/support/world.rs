@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use kube::Client;
-use sluice_judge::{Assumptions, Scope};
+use sluice_checker::{Assumptions, Scope};
 use sluice_testenv::history::Recording;
 use sluice_testenv::{ControlPlane, FakeNodes, Options};
 
-use super::bell::Watchdog;
+use super::control_plane::{TestCluster, install_crds};
 use super::controller::{Controller, Fault, Run};
 use super::proxy::Proxy;
-use super::stage::{TestCluster, install_crds};
+use super::watchdog::Watchdog;
 use super::{LONG_POLL_MILLIS, PATIENCE_SECONDS, POLL_MILLIS};
 
 /// What all namespaces of a world share.

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use crate::check::Violation;
-use crate::crew;
-use crate::dice::Dice;
+use crate::rng::Dice;
+use crate::thread_pool;
 use crate::world::plan::Plan;
 use crate::world::{Point, World};
 
@@ -66,7 +66,7 @@ pub fn walk(workloads: u64, pairs: u64, threads: usize) -> Walk {
             Err(violation) => fail(&walk, workload, &BTreeMap::new(), &violation),
         }
     }
-    crew::each(threads, &jobs, |(workload, points)| {
+    thread_pool::each(threads, &jobs, |(workload, points)| {
         if let Err(violation) = run(*workload, points.clone()) {
             fail(&walk, *workload, points, &violation);
         }

@@ -10,25 +10,21 @@
 //! This crate never waits on real time, never opens a socket and is not published. `tests/` covers
 //! determinism, detection of seeded bugs and the server's contract.
 
+pub mod batch;
 pub mod bugs;
-mod cache_orders;
 pub mod check;
-mod claim_orders;
-mod copy_orders;
 pub mod crash_points;
-pub mod crew;
 pub mod direct;
-mod late_orders;
-pub mod many;
-pub mod orders;
+pub mod directed;
 pub mod process;
 pub mod run;
+pub mod scenarios;
 pub mod server;
-pub mod stories;
+pub mod thread_pool;
 pub mod transport;
 pub mod world;
 
-pub use sluice_core::testing::dice;
+pub use sluice::ledger::testing::rng;
 
 /// Panics because the simulation itself has a bug.
 #[allow(clippy::panic)]

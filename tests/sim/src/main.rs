@@ -8,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+use sluice_sim::batch::{Batch, run_many};
 use sluice_sim::bugs::catch::{self, Caught};
 use sluice_sim::bugs::list::{self, Entry};
-use sluice_sim::many::{Batch, run_many};
 use sluice_sim::run::run;
-use sluice_sim::world::trouble::PersistentFault;
-use sluice_sim::{bugs as seeded, crash_points, crew};
+use sluice_sim::world::persistent_faults::PersistentFault;
+use sluice_sim::{bugs as seeded, crash_points, thread_pool};
 
 /// Simulates clusters with Sluice, one for each seed.
 #[derive(Parser)]
@@ -160,7 +160,7 @@ fn replay(batch: &Batch, seed: u64, about: &[String]) -> ExitCode {
 fn traces(batch: &Batch) -> ExitCode {
     let seeds: Vec<u64> = (batch.from..batch.from.saturating_add(batch.seeds)).collect();
     let lines = Mutex::new(BTreeMap::new());
-    crew::each(batch.threads, &seeds, |seed| {
+    thread_pool::each(batch.threads, &seeds, |seed| {
         let line = match run(batch.plan(*seed), &[]) {
             Ok(outcome) => format!("{:016x}", outcome.trace),
             Err(failure) => format!("{} after {}", failure.violation.rule, failure.events),
@@ -211,7 +211,7 @@ fn bugs(only: &str, search: Option<u64>, threads: usize) -> ExitCode {
     let chosen = entries.into_iter().filter(|it| it.name.contains(only));
     let chosen: Vec<Entry> = chosen.collect();
     let survivors = AtomicUsize::new(0);
-    crew::each(threads, &chosen, |Entry { name, what, check }| {
+    thread_pool::each(threads, &chosen, |Entry { name, what, check }| {
         let caught: Vec<Caught> = match (seeded::named(name), check, search) {
             (None, check, _) => {
                 println!("{name}: {what}\n    only in the core itself: {check:?}");

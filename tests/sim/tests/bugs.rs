@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 use sluice_sim::bugs::catch::as_listed;
 use sluice_sim::bugs::list::{Check, Entry, entries};
-use sluice_sim::{bugs, crew, orders, stories};
+use sluice_sim::{bugs, directed, scenarios, thread_pool};
 
 fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
@@ -19,8 +19,8 @@ fn threads() -> usize {
 #[test]
 fn every_directed_run_passes_without_a_bug() {
     let failures = Mutex::new(Vec::new());
-    crew::each(threads(), orders::ALL, |(name, order)| {
-        if let Err(violation) = orders::run(*order, None) {
+    thread_pool::each(threads(), directed::ALL, |(name, order)| {
+        if let Err(violation) = directed::run(*order, None) {
             failures.lock().unwrap().push((*name, violation));
         }
     });
@@ -31,10 +31,10 @@ fn every_directed_run_passes_without_a_bug() {
 #[test]
 fn every_story_passes_without_a_bug() {
     let failures = Mutex::new(Vec::new());
-    let stories = stories::all();
+    let stories = scenarios::all();
     assert!(stories.len() >= 15, "only {} stories", stories.len());
-    crew::each(threads(), &stories, |story| {
-        if let Err(violation) = stories::run(story, None) {
+    thread_pool::each(threads(), &stories, |story| {
+        if let Err(violation) = scenarios::run(story, None) {
             failures.lock().unwrap().push(violation);
         }
     });
@@ -46,7 +46,7 @@ fn every_story_passes_without_a_bug() {
 fn every_seeded_bug_is_caught() {
     let entries = entries().unwrap();
     let survivors = Mutex::new(Vec::new());
-    crew::each(threads(), &entries, |Entry { name, check, .. }| {
+    thread_pool::each(threads(), &entries, |Entry { name, check, .. }| {
         if let Some(bug) = bugs::named(name)
             && as_listed(bug, check).is_none()
         {
@@ -87,7 +87,8 @@ fn every_bug_of_the_core_has_a_directed_test() {
         match check {
             _ if bugs::named(&name).is_some() => {}
             Check::Order(order) => {
-                let is_there = orders::named(&order).is_some() || stories::named(&order).is_some();
+                let is_there =
+                    directed::named(&order).is_some() || scenarios::named(&order).is_some();
                 assert!(is_there, "{name}: there is no run {order}");
             }
             Check::Test(test) if test.ends_with(".txt") => {

@@ -17,7 +17,7 @@ use claims::{
     a_claim_is_granted_revoked_and_deleted_as_it_was_seen,
     renewals_of_a_claim_only_rise_and_a_release_is_final,
 };
-use sites::words::{
+use sites::helpers::{
     is_conflict, is_invalid, lease, limit, next, open_gate_of, patch, pod, put, raise_of, write,
 };
 use sites::{Modelled, Real, Site};

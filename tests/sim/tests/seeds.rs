@@ -1,8 +1,8 @@
 //! Runs a sample of seeds, and checks that the simulation is deterministic and reaches its coverage
 //! targets. `bugs.rs` checks that it detects bugs.
 
+use sluice_sim::batch::{Batch, run_many};
 use sluice_sim::crash_points;
-use sluice_sim::many::{Batch, run_many};
 use sluice_sim::run::run;
 use sluice_sim::world::plan::{EVENTS, Plan};
 

@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Pos
 use kube::core::{ApiResource, GroupVersionKind};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
-use sluice_judge::{
+use sluice_checker::{
     Assumptions, History, Invariant, Kind, ObjectRef, Scope, check, check_quiescent,
 };
 use sluice_testenv::history::Recording;

@@ -13,7 +13,7 @@ use sluice::ledger::{
     ClaimOptions, Decay, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, MemoryBounds, Mode, Name, Span,
 };
 use sluice_client::{Clock, Stamp};
-use sluice_sim::dice::Dice;
+use sluice_sim::rng::Dice;
 use sluice_sim::server::{Call, Change, Server, Setup};
 use sluice_sim::transport::{Answer, Way, Wire};
 use tokio::sync::{Notify, watch};

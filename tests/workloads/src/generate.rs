@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use sluice_sim::dice::Dice;
+use sluice_sim::rng::Dice;
 
 use crate::workload::{Change, Edit, GiveUp, Limit, Process, Step, Task, Workload};
 

@@ -7,7 +7,7 @@ mod scenarios;
 use std::sync::Mutex;
 
 use sluice_client::SeededBug;
-use sluice_sim::crew;
+use sluice_sim::thread_pool;
 use sluice_workloads::{Options, Violation, check, generate, run};
 
 /// The number of seeds in `cargo test`. `SLUICE_SEEDS` sets another number, and `SLUICE_SEED` the first seed.
@@ -27,7 +27,7 @@ fn generated_workloads_are_safe_fast_cheap_and_leak_nothing() {
     let seeds: Vec<u64> = (first..first + count).collect();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let failures = Mutex::new(Vec::new());
-    crew::each(threads, &seeds, |seed| {
+    thread_pool::each(threads, &seeds, |seed| {
         let workload = generate(*seed);
         if let Err(violation) = check(&workload, Options::default()) {
             let mut failure = format!("SLUICE_SEED={seed}: {violation}");

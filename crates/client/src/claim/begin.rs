@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{Slots, acquire, ended, left_behind, news};
+use super::{Slots, acquire, reap_after_restart, reap_dead_process, watch_dispatch};
 use crate::data::{AcquireError, Explanation, Plan, random};
 use crate::engine::{Engine, TaskCountGuard};
 use crate::hold::Hold;
@@ -103,7 +103,7 @@ pub(crate) fn begin(
         // Locking a claim name in a pod costs a socket, so defer it until the request is admitted.
         (None, Some(pod)) => {
             if !engine.restart_reaper_started.swap(true, Ordering::Relaxed) {
-                left_behind::spawn_reaper(engine, pod.clone(), request.plan.lease());
+                reap_after_restart::spawn_reaper(engine, pod.clone(), request.plan.lease());
             }
         }
     }
@@ -111,7 +111,7 @@ pub(crate) fn begin(
         acquire(task_guard, hold, request, reply)
     });
     // The reaper runs only while an acquisition is waiting, so start it after this one.
-    ended::spawn_reaper(engine);
+    reap_dead_process::spawn_reaper(engine);
     pending
 }
 
@@ -139,7 +139,7 @@ pub(super) fn spawn_task<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    news::start_watch(engine);
+    watch_dispatch::start_watch(engine);
     let (reply, receiver) = oneshot::channel();
     engine.spawn(work(task_guard, Arc::clone(&hold), reply));
     PendingAcquire {

@@ -14,7 +14,7 @@ use super::{AcquireRequest, RecallCallback, Reply};
 use crate::data::{AcquireError, Explanation, Plan, Stamp, seconds, sleep};
 use crate::engine::Engine;
 use crate::hold::{EventKind, EventSink, Hold, Intent};
-use crate::store::why;
+use crate::store::explain;
 
 /// How long an acquisition waits before the cause is logged.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -166,7 +166,7 @@ impl Caller {
             GiveUpReason::TimedOut if self.tried_once => {
                 let cause = match self.hold.uid().is_empty() {
                     true => "the API server did not respond",
-                    false => why::NO_CONTROLLER,
+                    false => explain::NO_CONTROLLER,
                 };
                 let why = format!(
                     "{}: {cause} after {} s",

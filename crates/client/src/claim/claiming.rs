@@ -14,9 +14,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::messages::{EventContext, StoreCall, StoreResponse};
+use super::events::{EventContext, StoreCall, StoreResponse};
 use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp};
-use crate::engine::place;
+use crate::engine::host_id;
 use crate::hold::Origin;
 use crate::store::{ClaimVersion, StoreError, Swap};
 use sluice_api::claim::{ClaimPhase, PodReference};
@@ -246,7 +246,7 @@ impl Claiming {
         if plan.id.is_none() && plan.pod.is_some() {
             // The claim predates a restart of this container. We hold its name lock, so no process
             // in this network namespace is using it.
-            let unused = place::lock_proves_exit(&found.spec.session, &params.session);
+            let unused = host_id::lock_proves_exit(&found.spec.session, &params.session);
             if found.spec.user != user || found.spec.pod_ref != plan.spec.pod_ref {
                 let why = "its name is used by a claim of another user or pod";
                 return Err(self.conflict(why));

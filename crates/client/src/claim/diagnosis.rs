@@ -12,7 +12,7 @@ use futures::future::{BoxFuture, try_join};
 use crate::data::{Obstacles, Wanted};
 use crate::engine::{Diagnosis, Engine};
 use crate::hold::Hold;
-use crate::store::why;
+use crate::store::explain;
 
 /// The explanation given when too many different requests need one at the same time.
 const SKIPPED: &str = "the cause was not queried, because many requests of this process are waiting; `sluice queue` \
@@ -37,11 +37,11 @@ pub(super) fn diagnose(
         let store = store.as_ref();
         let responds = async {
             match probe {
-                true => why::check_responds(store, &name, has_claim).await,
+                true => explain::check_responds(store, &name, has_claim).await,
                 false => Ok(()),
             }
         };
-        let cause = why::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
+        let cause = explain::explain(store, &wanted, waited, claim.as_deref()).map(Ok);
         try_join(cause, responds).await.map(|(cause, ())| cause)
     };
     if has_claim {

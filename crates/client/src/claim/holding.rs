@@ -3,7 +3,7 @@
 //!
 //! [`ClaimLease`] decides how each response affects the holder.
 
-use super::messages::{EventContext, Renewal, StoreCall, StoreResponse};
+use super::events::{EventContext, Renewal, StoreCall, StoreResponse};
 use crate::hold::ClaimLease;
 use crate::store::{ClaimVersion, StoreError};
 

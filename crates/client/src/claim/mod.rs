@@ -20,22 +20,22 @@
 //! This file has the three entry points of a claim task: `acquire`, `wait_in_process` and `resume`.
 //! Tested by `tests/embedded.rs` and `tests/it/sdk`.
 
-mod at_once;
 mod begin;
 mod caller;
 mod claiming;
 mod diagnosis;
-mod ended;
+mod events;
 mod holding;
-mod left_behind;
-mod life;
-mod messages;
-mod news;
+mod in_process;
+mod lifecycle;
 mod orphans;
+mod reap_after_restart;
+mod reap_dead_process;
 mod releasing;
-mod requests;
 mod slots;
+mod store_calls;
 mod task;
+mod watch_dispatch;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,11 +45,11 @@ use crate::engine::{Engine, NUMBERS_MAX, NameLock, Permit, TaskCountGuard};
 use crate::hold::{Hold, Origin};
 use crate::store::DirectId;
 
-pub(crate) use at_once::begin_in_process;
 pub(crate) use begin::{AcquireRequest, PendingAcquire, RecallCallback, Reply, begin, launch};
 pub(crate) use caller::Caller;
 use claiming::{AcquireParams, Claimed};
-use life::ClaimLifecycle;
+pub(crate) use in_process::begin_in_process;
+use lifecycle::ClaimLifecycle;
 pub use slots::Slots;
 use task::{Task, event_context};
 

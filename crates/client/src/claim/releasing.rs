@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::messages::{EventContext, StoreCall, StoreResponse};
+use super::events::{EventContext, StoreCall, StoreResponse};
 use crate::data::{Backoff, Stamp};
 use crate::hold::RenewalSequence;
 use crate::store::{ClaimAt, StoreError};

@@ -9,11 +9,9 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::caller::{Caller, GiveUpReason};
-use super::life::{ClaimLifecycle, is_take};
-use super::messages::{
-    Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome,
-};
-use super::{orphans, requests};
+use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
+use super::lifecycle::{ClaimLifecycle, is_take};
+use super::{orphans, store_calls};
 use crate::data::{AcquireError, Loss, ReleaseError, Token, sleep};
 use crate::engine::{ClaimUpdate, Engine, NameLock, Permit, Registration, TaskCountGuard};
 use crate::hold::{EventKind, Grant, Hold, Intent};
@@ -318,7 +316,7 @@ impl Task {
         }
         let (engine, plan) = (Arc::clone(&self.engine), Arc::clone(self.caller.plan()));
         let name = self.hold.name().to_owned();
-        async move { requests::send(&engine, &name, &plan, request).await }.boxed()
+        async move { store_calls::send(&engine, &name, &plan, request).await }.boxed()
     }
 }
 

@@ -374,7 +374,7 @@ mod tests {
     use kube::client::Body;
 
     use super::*;
-    use crate::store::why;
+    use crate::store::explain;
 
     /// Returns the queue position that the SDK reports for a claim with this status.
     async fn reported_position(status: Value) -> Option<u32> {
@@ -387,7 +387,7 @@ mod tests {
             async { Ok::<_, tower::BoxError>(Response::new(body)) }
         });
         let store = Cluster::of(Client::new(server, "default"), None);
-        let (_, obstacles) = why::explain(&store, &[], Default::default(), Some("c")).await;
+        let (_, obstacles) = explain::explain(&store, &[], Default::default(), Some("c")).await;
         obstacles.ahead
     }
 

@@ -12,12 +12,12 @@
 #[cfg(feature = "cluster")]
 mod access_error;
 pub mod backoff;
-mod belief;
 mod clock;
 mod connect_error;
 mod error;
 mod granted;
 mod keys;
+mod lease_state;
 mod limit_status;
 mod obstacles;
 mod plan;
@@ -30,7 +30,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "cluster")]
 pub use access_error::{CredentialsError, KubeconfigError};
 pub(crate) use backoff::Backoff;
-pub use belief::{LeaseState, Loss};
 pub(crate) use clock::sleep;
 pub use clock::{Clock, Stamp, SystemClock};
 pub use connect_error::ConnectError;
@@ -38,6 +37,7 @@ pub(crate) use error::seconds;
 pub use error::{AcquireError, ReleaseError, RunError, TryAcquireError, WouldDeadlock};
 pub use granted::{ClaimRef, Token};
 pub use keys::Keys;
+pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
 pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};

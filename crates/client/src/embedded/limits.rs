@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::server::limit_key;
 use super::store::NAMESPACE;
-use super::world::limit_key;
 use crate::data::whole_seconds;
 use sluice_api::key::{BadKey, Key};
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay, PerWorker};

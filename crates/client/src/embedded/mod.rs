@@ -27,17 +27,17 @@
 //!
 //! `tests/embedded.rs` runs the same test bodies as the cluster tests.
 
-mod at_once;
+mod in_process;
+mod limit_status;
 mod limits;
-mod look;
 #[cfg(test)]
 mod parity_tests;
 mod requests;
-mod row;
+mod server;
 mod sessions;
 mod store;
+mod stored_claim;
 mod watch;
-mod world;
 
 pub use limits::{EmbeddedError, Limits, by_minute};
 pub use store::Embedded;

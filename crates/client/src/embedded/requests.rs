@@ -7,11 +7,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 
-use super::look::status;
-use super::row::StoredClaim;
+use super::limit_status::status;
+use super::server::{EmbeddedServer, limit_key};
 use super::store::{Embedded, NAMESPACE};
+use super::stored_claim::StoredClaim;
 use super::watch;
-use super::world::{EmbeddedServer, limit_key};
 use crate::convert::{claim_mentions, limit_spec, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
 use crate::store::{ClaimAt, ClaimVersion, Direct, NewClaim, Store, StoreError, Swap, Watched};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use super::row::StoredClaim;
+use super::stored_claim::StoredClaim;
 
 /// The watched sessions.
 #[derive(Debug, Default)]

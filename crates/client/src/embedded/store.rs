@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::limits::{EmbeddedError, Limits, checked, ledger_key};
-use super::world::{EmbeddedServer, Losses};
+use super::server::{EmbeddedServer, Losses};
 use crate::convert::{limit_spec, lock_spec};
 use crate::data::locked;
 use sluice_api::limit::ConcurrencyLimitSpec;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
-use super::at_once::is_rejected;
+use super::in_process::is_rejected;
 use super::store::EmbeddedShared;
 use crate::store::Watched;
 use sluice_core::Uid;

@@ -20,14 +20,14 @@
 //! | `fork_check` | rejects the use of a client in a forked child |
 
 mod admission;
-mod closing;
-mod known;
+mod bookkeeping;
+mod claim_update;
+mod fork_check;
+pub(crate) mod host_id;
+pub(crate) mod idle_claims_file;
 pub(crate) mod name_lock;
-mod news;
-pub(crate) mod place;
-mod process;
-pub(crate) mod record;
 mod registry;
+mod shutdown;
 mod single_flight;
 mod thread;
 
@@ -47,14 +47,14 @@ use crate::store::Store;
 
 use admission::Admission;
 pub(crate) use admission::Permit;
-pub use closing::DrainReport;
+use claim_update::BoundedSet;
+pub(crate) use claim_update::ClaimUpdate;
+use idle_claims_file::IdleClaimsFile;
 pub use name_lock::LockedName;
 pub(crate) use name_lock::{NUMBERS_MAX, NameLock, NameLocks};
-use news::BoundedSet;
-pub(crate) use news::ClaimUpdate;
-use record::IdleClaimsFile;
 use registry::RegistryEntry;
 pub(crate) use registry::{Registration, TaskCountGuard};
+pub use shutdown::DrainReport;
 use single_flight::SingleFlight;
 pub(crate) use thread::{Thread, is_io_thread};
 
@@ -132,7 +132,7 @@ struct EngineState {
 
 impl Engine {
     pub(crate) fn start(thread: Thread, settings: Settings) -> io::Result<Arc<Self>> {
-        let session = place::new_session();
+        let session = host_id::new_session();
         let idle_claims = IdleClaimsFile::new(settings.store.address().as_deref(), &session);
         Ok(Arc::new(Self {
             store: settings.store,
@@ -176,7 +176,7 @@ impl Engine {
 
     /// Fails in a forked child, which has none of the client's threads.
     pub(crate) fn check_process(&self) -> Result<(), AcquireError> {
-        process::check(self.process)
+        fork_check::check(self.process)
     }
 
     /// Returns a name for a new claim in an in-process store. It only has to be unique within this

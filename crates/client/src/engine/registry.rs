@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Engine;
-use super::news::ClaimUpdate;
+use super::claim_update::ClaimUpdate;
 use crate::data::{Plan, ReleaseError};
 use crate::hold::{Hold, Intent, Successor};
 

@@ -27,9 +27,9 @@ use crate::data::{LeaseState, Loss, Stamp};
 use crate::store::ClaimVersion;
 use sluice_api::claim::ClaimPhase;
 
-mod numbers;
+mod sequence;
 
-pub(crate) use numbers::RenewalSequence;
+pub(crate) use sequence::RenewalSequence;
 
 /// Minimum safety margin: the holder treats the lease as expired at least this long before it ends.
 const SAFETY_MARGIN_MIN: Duration = Duration::from_secs(2);

@@ -13,10 +13,10 @@
 //! | `events` | acquired, released, timed-out and lost events |
 
 mod events;
+mod inline_guard;
 mod lease;
-mod lent;
+mod scope_tracker;
 mod successor;
-mod tracker;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
@@ -29,11 +29,11 @@ use sluice_api::Decay;
 
 pub use events::{Event, EventKind};
 pub(crate) use events::{EventSink, Listener};
+use inline_guard::OnRelease;
+pub(crate) use inline_guard::{BackingClaim, InlineGuard};
 pub(crate) use lease::{ClaimLease, Origin, RenewalSequence};
-use lent::OnRelease;
-pub(crate) use lent::{BackingClaim, InlineGuard};
+pub(crate) use scope_tracker::ScopeTracker;
 pub(crate) use successor::Successor;
-pub(crate) use tracker::ScopeTracker;
 
 /// What the guard wants done with its claim.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::future::{Either, select};
 use tokio::sync::oneshot;
 
-use super::pair::KeyHolder;
+use super::key_holder::KeyHolder;
 use super::{Guard, LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};

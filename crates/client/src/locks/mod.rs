@@ -8,7 +8,7 @@
 
 mod acquire;
 mod error;
-mod pair;
+mod key_holder;
 mod release;
 
 use std::collections::HashMap;
@@ -28,7 +28,7 @@ use sluice_api::lock::LockSpec;
 
 pub use error::LockError;
 use error::unknown;
-use pair::KeyHolder;
+use key_holder::KeyHolder;
 
 /// Default idle time, in seconds, after which a lock created on demand is deleted. The template can
 /// override it.

@@ -4,10 +4,10 @@
 use std::time::{Duration, Instant};
 
 use super::error::unknown;
-use super::pair::{KeyHolder, lock_of};
+use super::key_holder::{KeyHolder, lock_of};
 use super::{LockError, Locks};
 use crate::data::{Found, HeldBy, Loss, Wanted};
-use crate::store::{StoreError, why};
+use crate::store::{StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it.
 const RELEASE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ impl Locks {
             return Ok(None);
         };
         let described = self.call_store(|store| async move {
-            why::load_description(store.as_ref(), &mut held_by).await;
+            explain::load_description(store.as_ref(), &mut held_by).await;
             Ok(Some(held_by))
         });
         described.await.map_err(|error| unknown(key, error))

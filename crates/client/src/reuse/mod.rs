@@ -21,13 +21,13 @@
 //! Pooling is never used with an in-process store, which already decides in memory. Tested by
 //! `tests/workloads` and `tests/it/sdk/reuse.rs`.
 
+mod allotments;
 mod bucket;
+mod claim_pool;
 mod copies;
 mod credit;
-mod owed;
-mod parts;
 mod rate;
-mod shelf;
+mod rate_debt;
 mod surplus;
 mod take_queue;
 mod waiting;
@@ -44,10 +44,10 @@ use crate::data::{AcquireError, Plan, SeededBug, locked};
 use crate::engine::{DrainReport, Engine, is_io_thread};
 use crate::hold::{BackingClaim, EventKind, Hold, InlineGuard, Intent};
 
+use claim_pool::{Checkin, PendingClaim, PoolScope};
 use copies::ReusedClaim;
-pub(crate) use owed::{KnownLimit, RateDebt, Spend};
 use rate::Rates;
-use shelf::{Checkin, PendingClaim, PoolScope};
+pub(crate) use rate_debt::{KnownLimit, RateDebt, Spend};
 
 /// After an order has been pending for this long, idle claims on the same limits are evicted.
 const EVICT_AFTER: Duration = Duration::from_millis(20);
@@ -62,9 +62,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delivers a claim to a waiting acquisition.
 type ReplyTo = oneshot::Sender<Result<ReusedClaim, AcquireError>>;
 
-type ClaimPools = shelf::ClaimPools<ReusedClaim, ReplyTo, Arc<Plan>>;
+type ClaimPools = claim_pool::ClaimPools<ReusedClaim, ReplyTo, Arc<Plan>>;
 /// The result of checking out a claim.
-pub(crate) type Checkout = shelf::Checkout<ReusedClaim>;
+pub(crate) type Checkout = claim_pool::Checkout<ReusedClaim>;
 
 /// A client's pooled claims and rate allotments. It lives as long as the client, a task that needs
 /// it, or a guard that borrows a pooled claim.

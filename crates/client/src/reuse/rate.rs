@@ -13,8 +13,8 @@ use sluice_api::Decay;
 use tokio::sync::{Notify, oneshot};
 
 use super::ReuseCache;
+use super::allotments::{Allotment, Allotments, Take, TakeOutcome};
 use super::bucket::{Bucket, allotment_size};
-use super::parts::{Allotment, Allotments, Take, TakeOutcome};
 use super::take_queue::{TakeQueue, Ticket};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, Slots, begin, launch};
 use crate::data::{AcquireError, Found, LeaseState, Plan, Stamp, locked};

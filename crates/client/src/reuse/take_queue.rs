@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::parts::{Shortage, Take, TakeOutcome};
+use super::allotments::{Shortage, Take, TakeOutcome};
 use crate::data::Stamp;
 
 /// A take falls back to an ordinary claim after its allotments have been too small for this long.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::shelf::LONG_WAIT;
+use super::claim_pool::LONG_WAIT;
 use super::{ReuseCache, ReusedClaim};
 use crate::claim::{AcquireRequest, Caller, PendingAcquire, launch};
 use crate::data::AcquireError;

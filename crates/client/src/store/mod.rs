@@ -10,9 +10,9 @@
 //! | `in_process` | the synchronous extension for in-process stores |
 //! | `explain` | why a request is not granted, as a message and as values |
 
-pub mod at_once;
 mod claim;
-pub(crate) mod why;
+pub(crate) mod explain;
+pub mod in_process;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -24,8 +24,11 @@ use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_api::lock::LockSpec;
 
 pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
-pub(crate) use at_once::{AtOnce, Direct, DirectId, Holder, Pace, Take};
+// The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
+#[doc(hidden)]
+pub use in_process as at_once;
+pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
 
 /// An error from a store request, including an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@
 
 use super::bounds::EXPIRY_MARGIN;
 use super::ids::{Name, Uid};
-use super::object::Decay;
+use super::limit_object::Decay;
 use super::time::Span;
 
 /// The `status.phase` of a claim.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::ids::{Batch, Epoch, HolderKind, Name, Uid};
 use super::limit_key::{LimitKey, LimitKind};
-use super::object::LimitObject;
-use super::view::{End, RequestView};
+use super::limit_object::LimitObject;
+use super::request_view::{End, RequestView};
 
 /// An external event for the ledger to handle.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,9 +8,9 @@ use super::claim_view::{ClaimPhase, LeaseTerms, RevokeReason};
 use super::command::PatchKind;
 use super::ids::{Attempt, Batch, HolderKind, Name, Uid, Units, Version};
 use super::limit_key::LimitKey;
-use super::object::{Condition, Decay, LimitSpec, LimitState};
+use super::limit_object::{Condition, Decay, LimitSpec, LimitState};
+use super::request_view::{GrantedLease, RequestText};
 use super::time::Micros;
-use super::view::{GrantedLease, RequestText};
 
 /// An I/O operation for the shell to execute.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,17 +7,17 @@ pub mod bounds;
 mod claim_view;
 mod command;
 mod effect;
-mod format;
 mod ids;
 mod job_view;
 mod limit_key;
+mod limit_object;
 mod misspelt;
-mod object;
 mod options;
+mod request_view;
+mod schema_version;
 mod selector;
 mod stats;
 mod time;
-mod view;
 
 pub use claim_view::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
 pub use command::{ChildOutcome, Command, Found, PatchKind, PatchOutcome, WriteOutcome};
@@ -25,24 +25,24 @@ pub use effect::{
     About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
     LimitConditions, OpenGate, RequestAction, RequestPatch, StatusWrite,
 };
-pub use format::later_format;
 pub(crate) use ids::sum;
 pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_UNITS, Name, Token, Uid, Units, Version,
 };
 pub use job_view::JobView;
 pub use limit_key::{LimitKey, LimitKind, LimitPlace, SEGMENT_SEPARATOR};
-pub use misspelt::is_misspelt;
-pub use object::{
+pub use limit_object::{
     Condition, Decay, ExternalUsage, Extra, FamilySpec, Lease, Level, LimitObject, LimitSpec,
     LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
 };
+pub use misspelt::is_misspelt;
 pub use options::{ClaimOptions, MemoryBounds, Options};
+pub use request_view::{
+    Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
+    RequestText, RequestView,
+};
+pub use schema_version::later_format;
 pub(crate) use selector::NamespaceLabels;
 pub use selector::{Admits, Operator, Requirement};
 pub use stats::Stats;
 pub use time::{Micros, Now, Span, Tick};
-pub use view::{
-    Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
-    RequestText, RequestView,
-};

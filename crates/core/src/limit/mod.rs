@@ -31,35 +31,35 @@ use crate::data::{
 };
 use crate::messages::Conditions;
 
-mod answer;
+mod accounting;
 mod audit;
-mod change;
 mod limits;
-mod news;
+mod live_read;
+mod observe;
 mod quarantine;
 mod rate;
-mod read;
 mod settling;
 mod share;
-mod sums;
+mod status_diff;
 mod tokens;
 mod values;
-mod when;
 mod worker;
 mod write;
+mod write_outcome;
+mod write_urgency;
 
 pub(crate) use audit::Violation;
 pub(crate) use limits::Limits;
-pub(crate) use read::StaleReason;
+pub(crate) use live_read::StaleReason;
 pub(crate) use values::{
     Applied, ChildAction, ConfirmedState, DesiredWorker, LimitDelta, NewLease, NextWrite,
     ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
 };
 pub(crate) use worker::worker_spec;
 
+use accounting::{PendingRelease, Usage};
+use live_read::LiveRead;
 use rate::LeakyBucket;
-use read::LiveRead;
-use sums::{PendingRelease, Usage};
 use worker::WorkerState;
 use write::InFlightWrite;
 

@@ -272,5 +272,4 @@ impl Limit {
 }
 
 #[cfg(test)]
-#[path = "rate_tests/mod.rs"]
 mod tests;

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use super::sums::PendingRelease;
+use super::accounting::PendingRelease;
 use super::tokens::TokenAllocator;
-use super::when::WriteUrgency;
+use super::write_urgency::WriteUrgency;
 use super::{Limit, NewLease, NextWrite, WriteContext, WritePurpose};
 use crate::data::bounds::{CONFLICTS_BEFORE_TESTED_WRITE, LEASES_MAX};
 use crate::data::{

@@ -7,7 +7,7 @@ mod cause;
 mod conditions;
 mod events;
 mod reason;
-mod told;
+mod request_status;
 mod waiting;
 
 pub use cause::Cause;
@@ -16,7 +16,9 @@ pub(crate) use conditions::{
 };
 pub(crate) use events::EventMessage;
 pub use reason::{Reason, RequestPhase};
-pub use told::{NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread};
+pub use request_status::{
+    NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,
+};
 pub use waiting::ahead_in;
 pub(crate) use waiting::{
     Ahead, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, timed_out,

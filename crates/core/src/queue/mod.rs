@@ -24,20 +24,20 @@ use std::sync::Arc;
 use crate::data::{LimitKey, Micros};
 
 mod context;
-mod kept;
-mod newest;
+mod explain;
+mod only_latest;
 mod order;
 mod pass;
-mod vacant;
+mod pooled_claims;
+mod replacement_credit;
 mod values;
-mod why;
 
 pub(crate) use context::Context;
-pub(crate) use kept::{PooledClaims, RecallChoice};
-pub(crate) use newest::{CreationOrder, OnlyLatestIndex, OnlyLatestKey};
+pub(crate) use only_latest::{CreationOrder, OnlyLatestIndex, OnlyLatestKey};
 pub(crate) use order::{Rank, SortKey};
 pub(crate) use pass::{Pass, PassOutcome};
-pub(crate) use vacant::{ReplacementCredits, workload_of};
+pub(crate) use pooled_claims::{PooledClaims, RecallChoice};
+pub(crate) use replacement_credit::{ReplacementCredits, workload_of};
 pub(crate) use values::{Blocked, PooledClaim, QueueState, RecallRequester, Shape, Shortfall};
 
 /// The ID of an interned shape.

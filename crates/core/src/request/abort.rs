@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::sending::{PatchRetry, PatchState};
+use super::patch_retry::{PatchRetry, PatchState};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_PARK, RECOUNT_PATIENCE};
 use crate::data::{Attempt, ClaimAction, ClaimPhase, LimitKey, RequestAction, Tick};

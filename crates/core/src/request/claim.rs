@@ -10,8 +10,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::end::DeletionEvidence;
 use super::live_read::LiveRead;
+use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::abort::AbortReason;
 use super::linger::Linger;
+use super::patch_retry::{PatchRetry, PatchState};
 use super::plan::{Plan, PlanEntry};
-use super::sending::{PatchRetry, PatchState};
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{OPEN_GATE_REFUSED_FOR, OPEN_GATE_UNANSWERED_FOR};
 use crate::data::{

@@ -7,8 +7,8 @@
 //!
 //! Tested in `tests/scenarios`, and on a real control plane in `tests/it/scenarios/jobs.rs`.
 
-use super::end::DeletionEvidence;
 use super::live_read::LiveRead;
+use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_PODS_PATIENCE};
 use crate::data::{

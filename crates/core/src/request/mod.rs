@@ -32,29 +32,29 @@ use crate::messages::Cause;
 use crate::queue::{Context, QueueState, Rank};
 
 mod abort;
-mod answer;
+mod adopt;
 mod audit;
 mod claim;
+mod claim_expiry;
 mod copies;
-mod count_running;
-mod end;
 mod grant;
-mod holder;
 mod job;
-mod latest;
-mod lease;
 mod linger;
 mod live_read;
+mod observe;
+mod only_latest;
+mod patch_retry;
 mod plan;
 mod presence;
+mod reconcile;
+mod release;
 mod resolve;
-mod sending;
-mod step;
+mod termination;
 mod timeout;
 mod uncounted;
 mod values;
 
-pub(crate) use end::{DeletionEvidence, classify};
+pub(crate) use termination::{DeletionEvidence, classify};
 pub use uncounted::Uncounted;
 pub(crate) use values::{Action, Actions, Release, ReleaseReason};
 
@@ -62,10 +62,10 @@ use abort::Abort;
 use claim::ClaimObservations;
 use job::JobObservations;
 use live_read::LiveRead;
+use patch_retry::PatchRetry;
 use plan::Plan;
 use presence::Presence;
 use resolve::ResolveInput;
-use sending::PatchRetry;
 
 /// A request and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,7 +10,7 @@
 //! No transition leaves [`Existence::Gone`]. The request starts over with a new [`Presence`] when
 //! it is resolved, or restored from a backup.
 
-use super::end::DeletionEvidence;
+use super::termination::DeletionEvidence;
 use crate::data::Version;
 
 /// The evidence for the existence of a request's object.

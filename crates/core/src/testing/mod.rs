@@ -5,34 +5,19 @@ use std::sync::Arc;
 
 use super::*;
 
-mod answers;
-mod bounds;
-mod claim_ends;
-pub(crate) mod claims;
-mod copies;
-pub mod dice;
-mod fair;
-mod latest;
-pub(crate) mod lead;
-mod lists;
-mod loop_guard;
-mod parity;
-mod people;
+mod actors;
+pub(crate) mod claim_helpers;
+mod coverage;
+pub mod describe;
+pub(crate) mod helpers;
 pub mod random;
-mod reached;
-mod reuse;
+mod responses;
+pub mod rng;
 pub mod rules;
+pub mod scenario;
+mod seeded_bugs;
 pub mod server;
-mod services;
-mod shares;
-pub mod story;
-mod strangers;
-pub mod told;
-mod trouble;
-mod unseen;
-mod words;
 pub(crate) mod world;
-mod wrong;
 
 /// Returns the spec of a limit with this many slots and the API's defaults.
 pub fn limit_spec(slots: u64) -> LimitSpec {

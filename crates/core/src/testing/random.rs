@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use super::super::*;
-use super::people::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
-pub use super::reached::Judge;
-use super::reached::{Coverage, LogReader};
+use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
+pub use super::coverage::Judge;
+use super::coverage::{Coverage, LogReader};
+use super::helpers::{edit, terminate};
 use super::rules::Rules;
+use super::seeded_bugs::SeededBug;
 use super::server::{entries, limit};
-use super::words::{edit, terminate};
 use super::world::World;
-use super::wrong::SeededBug;
 use super::{limit_spec, lock, pod};
 
 const STEPS: u64 = 1_500;
@@ -75,7 +75,7 @@ fn run(seed: u64, judge: Judge, bug: Option<SeededBug>) -> Result<Coverage, Stri
 }
 
 /// Returns a family spec that selects a pod's worker by `label`.
-pub(super) fn family(label: &str) -> FamilySpec {
+pub(crate) fn family(label: &str) -> FamilySpec {
     FamilySpec {
         label: label.into(),
         overrides: [("w2".into(), 2)].into(),

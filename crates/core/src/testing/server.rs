@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use super::super::*;
-use super::answers::lost_response;
+use super::describe::limit_line;
+use super::responses::lost_response;
 use super::rules::{Rule, Rules, broken};
-use super::told::limit_line;
 
 /// A change to a stored object.
 #[derive(Clone, Debug)]

@@ -8,14 +8,14 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::super::*;
-use super::answers::{
+use super::options;
+use super::responses::{
     is_write, lost_response, overloaded_response, rejected_response, response_with,
 };
-use super::dice::Dice;
-use super::options;
+use super::rng::Dice;
 use super::rules::Rules;
+use super::seeded_bugs::{SeededBug, shorten_lease};
 use super::server::Server;
-use super::wrong::{SeededBug, shorten_lease};
 
 /// The initial server time.
 const START_TIME: Micros = Micros(1_000_000_000_000);

@@ -1,10 +1,10 @@
 //! Converts limits and locks to the checker's types. The simulation uses the same conversion.
 
+use sluice_checker::{Kind, ObjectRef, objects};
 use sluice_core::{
     Admits, Amount, Attempt, Decay, HolderKind, Lease, Level, LimitKey, LimitKind, LimitObject,
     LimitState, Mode, Name, ReleasePolicy, Sharing, Uid,
 };
-use sluice_judge::{Kind, ObjectRef, objects};
 
 /// Returns the checker's reference to a limit or lock.
 pub(crate) fn object_ref(key: &LimitKey) -> ObjectRef {

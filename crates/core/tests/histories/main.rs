@@ -8,10 +8,10 @@ mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sluice_checker::{Assumptions, HistoryChecker, Scope, Write};
 use sluice_core::testing::random;
 use sluice_core::testing::server::{Change, Entry};
 use sluice_core::{GrantedLease, Uid};
-use sluice_judge::{Assumptions, HistoryChecker, Scope, Write};
 
 /// Returns a checker for the log of an in-memory server, which reports the first violation.
 fn checker() -> random::Judge {

@@ -1,10 +1,10 @@
 //! Converts the pods and claims of a history to the checker's types.
 
+use sluice_checker::{Kind, ObjectRef, Write, objects};
 use sluice_core::{
     Amount, Ask, ClaimPhase, ClaimView, Containers, Granted, GrantedLease, HolderKind, Name,
     PodPhase, RequestView,
 };
-use sluice_judge::{Kind, ObjectRef, Write, objects};
 
 use crate::limits::{self, amount, attempt, number};
 

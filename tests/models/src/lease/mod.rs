@@ -22,10 +22,10 @@
 //! `actions` lists the enabled actions, `transitions` applies them, `properties` defines the safety
 //! and reachability properties, and `configurations` lists the instances to check.
 
-mod act;
+mod actions;
 mod configurations;
-mod may;
 mod properties;
+mod transitions;
 
 pub(crate) use configurations::configurations;
 

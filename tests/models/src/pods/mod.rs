@@ -13,9 +13,9 @@
 //! `actions` lists the enabled actions, `transitions` applies them, and `configurations` lists the
 //! instances to check.
 
-mod act;
+mod actions;
 mod configurations;
-mod may;
+mod transitions;
 
 pub(crate) use configurations::configurations;
 

@@ -20,9 +20,9 @@
 //! `actions` lists the enabled actions, `transitions` applies them, and `configurations` lists the
 //! variants to check.
 
-mod act;
+mod actions;
 mod configurations;
-mod may;
+mod transitions;
 
 pub(crate) use configurations::configurations;
 

@@ -5,7 +5,7 @@ use super::list::Check;
 use crate::check::Violation;
 use crate::world::World;
 use crate::world::plan::Plan;
-use crate::{orders, stories};
+use crate::{directed, scenarios};
 
 /// What noticed a bug, and how.
 #[derive(Clone, Debug)]
@@ -36,9 +36,9 @@ pub fn by_seed(bug: &'static Bug, seed: u64) -> Option<Caught> {
 
 /// Runs the directed run or the story of a name with a bug.
 pub fn by_order(bug: &'static Bug, name: &str) -> Option<Caught> {
-    let ran = match orders::named(name) {
-        Some(order) => orders::run(order, Some(bug)),
-        None => stories::run(&stories::named(name)?, Some(bug)),
+    let ran = match directed::named(name) {
+        Some(order) => directed::run(order, Some(bug)),
+        None => scenarios::run(&scenarios::named(name)?, Some(bug)),
     };
     let violation = ran.err()?;
     let by = format!("run: {name}");
@@ -56,8 +56,11 @@ pub fn as_listed(bug: &'static Bug, check: &Check) -> Option<Caught> {
 
 /// Finds candidates for the list: all directed runs and stories that notice a bug. If there are none, the seeds that do.
 pub fn search(bug: &'static Bug, seeds: u64) -> Vec<Caught> {
-    let stories = stories::all().into_iter().map(|story| story.name);
-    let names = orders::ALL.iter().map(|it| it.0.to_owned()).chain(stories);
+    let stories = scenarios::all().into_iter().map(|story| story.name);
+    let names = directed::ALL
+        .iter()
+        .map(|it| it.0.to_owned())
+        .chain(stories);
     let caught: Vec<Caught> = names.filter_map(|name| by_order(bug, &name)).collect();
     if !caught.is_empty() {
         return caught;

@@ -10,18 +10,18 @@
 //! that failed with the bug. `tests/bugs.rs` verifies the whole list, and
 //! `cargo run -p sluice-sim -- bugs` prints it.
 
-mod answered;
 pub mod catch;
-pub mod habits;
-mod liar;
-mod lie;
+pub mod client_bugs;
+mod faulty_transport;
 pub mod list;
 mod memory;
+mod mutation;
+mod observed;
+mod responses;
 mod sent;
-mod shown;
 
-pub use self::liar::FaultyTransport;
-use self::lie::Mutation;
+pub use self::faulty_transport::FaultyTransport;
+use self::mutation::Mutation;
 
 /// A seeded bug.
 pub struct Bug {
@@ -38,8 +38,11 @@ impl std::fmt::Debug for Bug {
 
 /// All bugs that a transport or a process with a claim can cause.
 pub fn all() -> impl Iterator<Item = &'static Bug> {
-    let of_controllers = shown::BUGS.iter().chain(sent::BUGS).chain(answered::BUGS);
-    of_controllers.chain(habits::BUGS)
+    let of_controllers = observed::BUGS
+        .iter()
+        .chain(sent::BUGS)
+        .chain(responses::BUGS);
+    of_controllers.chain(client_bugs::BUGS)
 }
 
 /// The bug of this name, unless only the core itself can have it.

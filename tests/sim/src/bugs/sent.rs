@@ -4,8 +4,8 @@
 use sluice::ledger::{Amount, Lease, Level, LimitState, Token};
 
 use super::Bug;
-use super::lie::{Delivery, IDENTITY, Mutation, untested, written};
 use super::memory::Memory;
+use super::mutation::{Delivery, IDENTITY, Mutation, untested, written};
 use crate::server::{ATTEMPT, Call};
 
 /// Where a pod says what it asks for.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use sluice::ledger::{LimitObject, Name, Uid};
-use sluice_judge::{Assumptions, HistoryChecker, Invariant, Kind, ObjectRef, Scope, Write};
+use sluice_checker::{Assumptions, HistoryChecker, Invariant, Kind, ObjectRef, Scope, Write};
 
 use self::limits::object_ref as limit_place;
 use super::Violation;

@@ -21,15 +21,15 @@ use std::sync::Arc;
 
 use sluice::api::names;
 use sluice::election::LeaseObject;
+use sluice::ledger::testing::describe::limit_line;
+use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitObject, Micros, Name, Uid};
-use sluice_core::testing::server as objects;
-use sluice_core::testing::told::limit_line;
 
 pub use self::claim::{Claim, ClaimRule, SeenClaim};
 pub use self::pod::{Container, Course, Kubelet, Phase, Pod, Seen};
 pub(crate) use self::requests::limit_kind;
 pub use self::requests::{ATTEMPT, Call, Reply};
-pub use sluice_core::testing::rules::{Rule, Rules};
+pub use sluice::ledger::testing::rules::{Rule, Rules};
 
 /// Who made a change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

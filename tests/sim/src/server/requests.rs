@@ -7,11 +7,11 @@ use sluice::controller::transport::{
     Address, Failure, Kind, NewEvent, Object, PatchOperation, PodMetadata, Subresource,
 };
 use sluice::election::{LeaseObject, Record};
+use sluice::ledger::testing::describe::names;
 use sluice::ledger::{
     ChildOutcome, ChildWrite, ClaimDeletion, Guard, LimitKey, LimitKind, Name, StatusWrite, Uid,
     WriteOutcome,
 };
-use sluice_core::testing::told::names;
 
 use super::{Change, Refusal, SeenClaim, Server, Writer};
 

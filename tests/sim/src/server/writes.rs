@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sluice::api::names;
+use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitSpec, Uid};
-use sluice_core::testing::server as objects;
 
 use super::{Change, Pod, Seen, Server, Writer};
 

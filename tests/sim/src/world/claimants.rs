@@ -168,7 +168,7 @@ impl World {
         } else {
             self.dice.one_of(&REQUESTS)
         };
-        let seconds = |dice: &mut crate::dice::Dice, least: u64, most: u64| {
+        let seconds = |dice: &mut crate::rng::Dice, least: u64, most: u64| {
             i32::try_from(dice.between(least, most)).unwrap_or(i32::MAX)
         };
         let lease = (!self.dice.one_in(4) && !takes).then(|| seconds(&mut self.dice, 15, 30));

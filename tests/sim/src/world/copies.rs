@@ -18,7 +18,7 @@ use sluice::controller::transport::{Address, Kind, Subresource};
 use super::processes::{Holder, Stage};
 use super::{SECOND, What, World, home};
 use crate::bugs::Bug;
-use crate::bugs::habits::NAMES_FROM_THE_CLOCK;
+use crate::bugs::client_bugs::NAMES_FROM_THE_CLOCK;
 use crate::server::{SeenClaim, Writer};
 
 /// The longest time until a copy of a machine runs, in microseconds.

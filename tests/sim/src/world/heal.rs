@@ -7,14 +7,14 @@
 use std::collections::BTreeSet;
 
 use sluice::api::names;
+use sluice::ledger::testing::server::entries;
 use sluice::ledger::{
     Admits, Amount, Ask, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ParsedRequest,
     ReleasePolicy, Uid,
 };
-use sluice_core::testing::server::entries;
 
 use super::owners::furniture;
-use super::seat::Replica;
+use super::replica::Replica;
 use super::{SECOND, World, nodes};
 use crate::check::Violation;
 

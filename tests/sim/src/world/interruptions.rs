@@ -6,7 +6,7 @@
 
 use super::processes::{Holder, Stage};
 use super::{SECOND, World};
-use crate::bugs::habits::SILENCE_IS_END;
+use crate::bugs::client_bugs::SILENCE_IS_END;
 
 impl World {
     /// A fault hits a process that holds a claim or waits for one.

@@ -26,14 +26,14 @@ mod nemesis;
 mod network;
 pub mod nodes;
 mod owners;
-mod people;
+pub mod persistent_faults;
 pub mod plan;
 mod probes;
 pub mod processes;
-mod seat;
+mod replica;
 mod tenant;
 mod tokens;
-pub mod trouble;
+mod users;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -43,14 +43,14 @@ use sluice::ledger::{LimitKey, Name, Uid};
 
 use self::network::{Travelling, Visitor};
 use self::nodes::Nodes;
+use self::persistent_faults::PersistentFault;
 use self::plan::Plan;
 use self::processes::{Holder, Processes};
-use self::seat::Replica;
+use self::replica::Replica;
 use self::tenant::Tenant;
-use self::trouble::PersistentFault;
 pub use self::watches::shown;
 use crate::check::{Checker, Truth, Violation};
-use crate::dice::Dice;
+use crate::rng::Dice;
 use crate::run::Outcome;
 use crate::server::{SeenClaim, Server, Snapshot};
 

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use sluice::api::names;
+use sluice::ledger::testing::lock;
+use sluice::ledger::testing::server::{entries, limit};
 use sluice::ledger::{
     Admits, Decay, FamilySpec, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, Mode, Operator, Order,
     ReleasePolicy, Requirement, Sharing, Span, Uid,
 };
-use sluice_core::testing::lock;
-use sluice_core::testing::server::{entries, limit};
 
 use super::{World, abroad, home};
 

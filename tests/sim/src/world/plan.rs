@@ -1,8 +1,8 @@
 //! Simulation parameters derived from the seed: cluster setup and fault intensity.
 
-use super::trouble::PersistentFault;
+use super::persistent_faults::PersistentFault;
 use crate::bugs::Bug;
-use crate::dice::Dice;
+use crate::rng::Dice;
 use crate::server::{Rules, Setup};
 
 /// Parameters of one simulation.

@@ -5,10 +5,10 @@
 //! exercises everything that limits share.
 
 use sluice::ledger::Uid;
-use sluice_core::testing::server::limit;
+use sluice::ledger::testing::server::limit;
 
 use super::owners::plain;
-use super::trouble::PersistentFault;
+use super::persistent_faults::PersistentFault;
 use super::{SECOND, World, home};
 use crate::check::Violation;
 

@@ -12,7 +12,7 @@ use sluice::controller::transport::Kind;
 use sluice::ledger::{LimitKey, LimitKind, LimitSpec, Mode, Name};
 
 use super::owners::plain;
-use super::trouble::PersistentFault;
+use super::persistent_faults::PersistentFault;
 use super::{SECOND, What, World};
 use crate::server::{Call, Pod};
 

@@ -1,6 +1,6 @@
 //! The API server's key layout in etcd.
 
-use sluice_judge::{Kind, ObjectRef, Scope};
+use sluice_checker::{Kind, ObjectRef, Scope};
 
 /// The beginning of the keys of all objects of a kind.
 fn prefix(kind: Kind) -> &'static str {

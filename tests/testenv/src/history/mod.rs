@@ -9,7 +9,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use sluice_judge::{Assumptions, Scope, check};
+//! use sluice_checker::{Assumptions, Scope, check};
 //!
 //! let history = sluice_testenv::history::record("http://127.0.0.1:2379", Scope::namespace("team-a")).await?;
 //! let violations = check(&history, &Assumptions::none());

@@ -6,7 +6,7 @@
 //! recording branches at the backup's revision.
 
 use serde_json::{Value, json};
-use sluice_judge::{History, ObjectRef, Scope};
+use sluice_checker::{History, ObjectRef, Scope};
 
 use super::error::Error;
 use super::etcd::{self, Write};
@@ -123,7 +123,7 @@ fn decode(write: &Write) -> Result<Option<Value>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use sluice_judge::Kind;
+    use sluice_checker::Kind;
 
     use super::*;
 

@@ -23,14 +23,14 @@
 //!
 //! `report_tests.rs` compares the reports with [`recordings`] of real kubelets.
 
-mod life;
+mod lifecycle;
 mod nodes;
 mod recorded;
 mod report;
 #[cfg(test)]
 mod report_tests;
 mod runner;
-mod ugly;
+mod unclean_exit;
 mod view;
 mod writer;
 

@@ -11,7 +11,7 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, Config};
 use tokio::sync::{oneshot, watch};
 
-use super::life::live;
+use super::lifecycle::live;
 use super::nodes::Answers;
 use super::view::{Observed, PodView};
 use super::writer::Writer;

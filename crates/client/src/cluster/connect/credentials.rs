@@ -20,8 +20,8 @@ use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use tracing::{debug, warn};
 
-use super::given::{self, StaticCredentialsError};
-use super::plugin::{self, PluginError};
+use super::exec_plugin::{self, PluginError};
+use super::static_credentials::{self, StaticCredentialsError};
 use crate::data::{CredentialsError, locked};
 
 /// Plugin credentials are refreshed when a third of their lifetime remains, but at most this long
@@ -141,7 +141,7 @@ static PLUGINS: Mutex<Vec<(String, Arc<Credentials>)>> = Mutex::new(Vec::new());
 impl Credentials {
     /// Returns the credentials of `user`. Users with the same plugin entry share them.
     pub(super) fn of(user: &AuthInfo) -> Arc<Self> {
-        let Some(exec) = given::plugin(user) else {
+        let Some(exec) = static_credentials::plugin(user) else {
             return Self::new(Source::Static(Box::new(user.clone())));
         };
         let cluster = &exec.cluster;
@@ -258,7 +258,7 @@ impl Credentials {
         self: &Arc<Self>,
         rejected: &Arc<CachedCredentials>,
     ) -> Option<Arc<CachedCredentials>> {
-        if matches!(&self.source, Source::Static(user) if !given::uses_files(user)) {
+        if matches!(&self.source, Source::Static(user) if !static_credentials::uses_files(user)) {
             return None;
         }
         let refresh_lock = Arc::clone(&self.refresh_lock).lock_owned().await;
@@ -313,7 +313,7 @@ impl Credentials {
             return Err(error);
         }
         let fetched = match &self.source {
-            Source::Static(user) => given::read(user)
+            Source::Static(user) => static_credentials::read(user)
                 .map(|material| (material, None))
                 .map_err(RefreshError::from),
             Source::Plugin(exec) => run_plugin(exec, before.is_none()).await,
@@ -333,7 +333,9 @@ impl Credentials {
             }
         };
         let (refresh_at, expires_at) = match &self.source {
-            Source::Static(user) if given::uses_files(user) => (None, later(FILE_REREAD_INTERVAL)),
+            Source::Static(user) if static_credentials::uses_files(user) => {
+                (None, later(FILE_REREAD_INTERVAL))
+            }
             Source::Static(_) => (None, None),
             Source::Plugin(_) => refresh_schedule(until),
         };
@@ -378,7 +380,7 @@ async fn run_plugin(
     first: bool,
 ) -> Result<(AuthMaterial, Option<Timestamp>), RefreshError> {
     debug!(target: "sluice::client", plugin = exec.command, "running credential plugin");
-    let running = plugin::run(exec, first);
+    let running = exec_plugin::run(exec, first);
     let output = match first {
         true => running.await?,
         false => {
@@ -386,7 +388,7 @@ async fn run_plugin(
             within.map_err(|_| RefreshError::Timeout)??
         }
     };
-    let material = given::from_plugin(
+    let material = static_credentials::from_plugin(
         output.token.as_deref(),
         output.client_certificate_data,
         output.client_key_data,

@@ -25,7 +25,7 @@ use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::usable;
+use super::client_config;
 use crate::data::KubeconfigError;
 
 /// Maximum kubeconfig size in bytes. Files with hundreds of clusters need less than a tenth of
@@ -205,7 +205,7 @@ impl Kubeconfig {
                 None => return Err(unusable(format!("user {user} is not defined"))),
             },
         };
-        let mut config = usable::configuration(cluster, user).map_err(unusable)?;
+        let mut config = client_config::configuration(cluster, user).map_err(unusable)?;
         if let Some(namespace) = &context.namespace {
             config.default_namespace.clone_from(namespace);
         }

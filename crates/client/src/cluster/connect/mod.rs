@@ -8,14 +8,14 @@
 //! may have been applied even though its response was lost, and only the caller knows whether it is
 //! safe to repeat.
 
+mod auth_client;
+mod client_config;
 mod credentials;
-mod door;
-mod given;
+mod exec_plugin;
 mod kubeconfig;
-mod plugin;
+mod static_credentials;
 #[cfg(test)]
 mod tests;
-mod usable;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use kube::{Client, Config};
 
 use super::ServerClock;
 use crate::data::ConnectError;
+pub(crate) use auth_client::AuthClient;
 pub(crate) use credentials::{BeforeRenewal, CachedCredentials};
-pub(crate) use door::AuthClient;
 
 /// Loads the client configuration as kubectl does: from the kubeconfig if there is one, otherwise
 /// from the pod that this process runs in.
@@ -95,7 +95,9 @@ pub async fn connect_within(
 /// Returns the command of the credential plugin that this configuration uses, if any.
 #[doc(hidden)]
 pub fn plugin_of(config: &Config) -> Option<&str> {
-    given::plugin(&config.auth_info)?.command.as_deref()
+    static_credentials::plugin(&config.auth_info)?
+        .command
+        .as_deref()
 }
 
 /// Waits for the credentials of this configuration, so that [`connect_with`] does not block.

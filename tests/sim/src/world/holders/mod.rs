@@ -3,7 +3,7 @@
 //! A process acts periodically, on each observed version of its claim, and on each response. Its
 //! local state is in [`super::processes`], and message delivery is in [`messages`].
 
-mod letters;
+mod messages;
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use sluice::api::claim::Renewal;
 use sluice::controller::transport::{Address, Kind, PatchOperation, Subresource};
 
-pub(super) use self::letters::Purpose;
+pub(super) use self::messages::Purpose;
+use super::persistent_faults::PersistentFault;
 use super::processes::{Former, Holder, Stage};
 use super::tokens::left;
-use super::trouble::PersistentFault;
 use super::{SECOND, What, World};
-use crate::bugs::habits::{
+use crate::bugs::client_bugs::{
     COPIES_COUNT_ALIKE, RELEASES_UNTESTED, RENEWS_UNTESTED, STRAYS_ARE_RELEASED,
     TAKEOVER_KEEPS_TOKEN,
 };

@@ -9,7 +9,7 @@ use sluice::ledger::{
 };
 
 use super::sites::Site;
-use super::sites::words::{is_conflict, is_invalid};
+use super::sites::helpers::{is_conflict, is_invalid};
 
 fn claim_at(site: &impl Site, name: &str) -> Address {
     Address {

@@ -1,6 +1,6 @@
 //! Backends for the contract tests: the modelled server and a real control plane.
 
-pub(crate) mod words;
+pub(crate) mod helpers;
 
 use std::sync::MutexGuard;
 
@@ -13,8 +13,8 @@ use sluice::api::claim::{ClaimSlots, SlotClaim, SlotClaimSpec};
 use sluice::api::{ConcurrencyLimit, all_crds, names};
 use sluice::controller::KubeTransport;
 use sluice::controller::transport::Transport;
+use sluice::ledger::testing::server::limit;
 use sluice::ledger::{LimitSpec, Name, Uid};
-use sluice_core::testing::server::limit;
 use sluice_sim::direct::Direct;
 use sluice_sim::server::{self, Rules, Server, Setup, Writer};
 use sluice_sim::transport::Wire;

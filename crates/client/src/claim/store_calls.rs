@@ -1,0 +1,84 @@
+//! Executes the state machine's requests against the store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::events::{StoreCall, StoreResponse};
+use crate::data::Plan;
+use crate::engine::Engine;
+use crate::store::{NewClaim, StoreError};
+use sluice_api::claim::SlotClaimSpec;
+
+/// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
+/// block the caller.
+const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Sends a request for the named claim and waits for the response, up to the request's timeout.
+pub(super) async fn send(
+    engine: &Engine,
+    name: &str,
+    plan: &Plan,
+    request: StoreCall,
+) -> Result<StoreResponse, StoreError> {
+    let timeout = match request {
+        StoreCall::Renew(_, renewal) | StoreCall::Confirm(renewal) => renewal.timeout,
+        StoreCall::User if plan.timeout == Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
+        _ => engine.store().request_timeout(),
+    };
+    let timed_out = |_| Err(StoreError::Unknown(format!("timed out after {timeout:?}")));
+    let response = tokio::time::timeout(timeout, call_store(engine, name, plan, request));
+    response.await.unwrap_or_else(timed_out)
+}
+
+async fn call_store(
+    engine: &Engine,
+    name: &str,
+    plan: &Plan,
+    request: StoreCall,
+) -> Result<StoreResponse, StoreError> {
+    let store = engine.store();
+    let written = |claim| StoreResponse::Written(Arc::new(claim));
+    match request {
+        StoreCall::User => store.user().await.map(StoreResponse::User),
+        StoreCall::Limit(key) => {
+            let Some((_, template)) = &plan.template else {
+                return Ok(StoreResponse::Done);
+            };
+            let created = store.create_limit(&key, template).await;
+            if matches!(created, Ok(()) | Err(StoreError::Exists(_))) {
+                engine.record_limit(&key, true);
+            }
+            created.map(|()| StoreResponse::Done)
+        }
+        StoreCall::Create(user) => {
+            let spec = SlotClaimSpec {
+                user,
+                session: engine.session().to_owned(),
+                ..(*plan.spec).clone()
+            };
+            let claim = NewClaim {
+                name: name.into(),
+                spec: Box::new(spec),
+            };
+            store.create(&claim).await.map(written)
+        }
+        StoreCall::Read | StoreCall::Confirm(_) => {
+            let found = store.get(name).await?;
+            Ok(
+                found.map_or(StoreResponse::Missing, |claim| StoreResponse::Found {
+                    settled: engine.is_settled(&claim.uid),
+                    claim: Arc::new(claim),
+                }),
+            )
+        }
+        StoreCall::TakeOver(swap) => store.adopt(&swap).await.map(written),
+        StoreCall::Release(at, after) => store.release_after(&at, after).await.map(written),
+        StoreCall::Delete(uid) => store.delete(name, &uid).await.map(|()| StoreResponse::Done),
+        StoreCall::Renew(at, renewal) => {
+            let renewed = store.renew_after(&at, renewal.after, renewal.seq, renewal.copies);
+            renewed.await.map(written)
+        }
+        // Handled by the task without contacting the server.
+        StoreCall::LockName => Ok(StoreResponse::Done),
+    }
+}

@@ -1,0 +1,220 @@
+//! An HTTP client that authenticates each request, and retries once with refreshed credentials
+//! after a 401.
+//!
+//! A 401 means that the server did nothing, so the retry is safe. A client certificate is bound to
+//! a connection: after it rotates, new requests use a new connection pool and in-flight requests
+//! keep the old one.
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use http::header::AUTHORIZATION;
+use http::{Request, Response, StatusCode};
+use kube::client::{Body, ClientBuilder, DynBody};
+use kube::config::AuthInfo;
+use kube::{Client, Config};
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+use tower::layer::layer_fn;
+use tower::util::BoxService;
+use tower::{BoxError, Service as _, ServiceExt as _};
+
+use super::credentials::{AuthMaterial, CachedCredentials, Certificate, Credentials};
+use super::static_credentials::impersonation;
+use crate::data::locked;
+
+/// A request that is abandoned after waiting at least this long invalidates its connection pool.
+const STALE_AFTER: Duration = Duration::from_secs(2);
+
+/// The server did not respond in time.
+#[derive(Debug, thiserror::Error)]
+#[error("{server} did not respond within {} s", .within.as_secs())]
+struct ResponseTimeout {
+    server: http::Uri,
+    within: Duration,
+}
+
+/// A response from the API server.
+pub(super) type HttpResponse = Response<Box<DynBody>>;
+
+/// A connection pool for one client certificate.
+type Connections = Arc<tokio::sync::Mutex<BoxService<Request<Body>, HttpResponse, BoxError>>>;
+
+/// Connections to one server as one user.
+pub(crate) struct AuthClient {
+    /// The client configuration. Credentials live in `credentials` instead, except those of an auth
+    /// provider.
+    config: Config,
+    credentials: Arc<Credentials>,
+    /// The current connection pool and its certificate.
+    pool: Mutex<Option<(Option<Certificate>, Connections)>>,
+    /// The runtime that clients are bound to.
+    runtime: Handle,
+    /// Timeout for receiving the response headers.
+    response_timeout: Option<Duration>,
+}
+
+impl AuthClient {
+    /// Creates a client that is bound to the current runtime. Fails if no connection pool can be
+    /// built from the latest credentials.
+    pub(super) fn open(
+        mut config: Config,
+        credentials: Arc<Credentials>,
+        response_timeout: Option<Duration>,
+    ) -> kube::Result<Arc<Self>> {
+        config.default_retry = false;
+        if config.auth_info.auth_provider.is_none() {
+            config.auth_info = impersonation(config.auth_info);
+        }
+        let auth = Self {
+            config,
+            pool: Mutex::new(None),
+            runtime: Handle::current(),
+            response_timeout,
+            credentials,
+        };
+        if let Some(cached) = auth.credentials.last() {
+            auth.connections(&cached.material)?;
+        }
+        Ok(Arc::new(auth))
+    }
+
+    pub(crate) fn credentials(&self) -> &Arc<Credentials> {
+        &self.credentials
+    }
+
+    /// Sends a request with the current credentials.
+    pub(super) async fn send(
+        self: Arc<Self>,
+        request: Request<Body>,
+    ) -> Result<HttpResponse, BoxError> {
+        let cached = self.credentials.current().await?;
+        let retry = clone_request(&request);
+        let response = self.send_with(&cached, request).await?;
+        let Some(retry) = retry.filter(|_| response.status() == StatusCode::UNAUTHORIZED) else {
+            return Ok(response);
+        };
+        match self.credentials.replace_rejected(&cached).await {
+            Some(newer) => self.send_with(&newer, retry).await,
+            None => Ok(response),
+        }
+    }
+
+    /// Returns a client that keeps using these credentials, even after a refresh.
+    pub(crate) fn pinned_client(self: &Arc<Self>, cached: &Arc<CachedCredentials>) -> Client {
+        let (auth, cached) = (Arc::clone(self), Arc::clone(cached));
+        let service = tower::service_fn(move |request| {
+            let (auth, cached) = (Arc::clone(&auth), Arc::clone(&cached));
+            async move { auth.send_with(&cached, request).await }
+        });
+        let _inside = self.runtime.enter();
+        Client::new(service, self.config.default_namespace.clone())
+    }
+
+    async fn send_with(
+        &self,
+        cached: &CachedCredentials,
+        mut request: Request<Body>,
+    ) -> Result<HttpResponse, BoxError> {
+        if let Some(authorization) = &cached.material.authorization {
+            let headers = request.headers_mut();
+            headers.insert(AUTHORIZATION, authorization.clone());
+        }
+        let connections = self.connections(&cached.material)?;
+        let sent = async {
+            let mut pending = Pending {
+                auth: self,
+                connections: &connections,
+                since: Some(Instant::now()),
+            };
+            let response = send(&connections, request).await;
+            pending.since = None;
+            response
+        };
+        let Some(within) = self.response_timeout else {
+            return sent.await;
+        };
+        match tokio::time::timeout(within, sent).await {
+            Ok(response) => response,
+            Err(_) => Err(Box::new(ResponseTimeout {
+                server: self.config.cluster_url.clone(),
+                within,
+            })),
+        }
+    }
+
+    /// Returns the connection pool for this certificate.
+    fn connections(&self, material: &AuthMaterial) -> kube::Result<Connections> {
+        let mut pool = locked(&self.pool);
+        if let Some((certificate, connections)) = &*pool
+            && *certificate == material.certificate
+        {
+            return Ok(Arc::clone(connections));
+        }
+        let mut config = self.config.clone();
+        if let Some(Certificate { certificate, key }) = &material.certificate {
+            let user = json!({"client-certificate-data": certificate, "client-key-data": key});
+            let user: AuthInfo = serde_json::from_value(user).map_err(kube::Error::SerdeError)?;
+            config.auth_info.client_certificate_data = user.client_certificate_data;
+            config.auth_info.client_key_data = user.client_key_data;
+        }
+        let connections = connect(config)?;
+        *pool = Some((material.certificate.clone(), Arc::clone(&connections)));
+        Ok(connections)
+    }
+}
+
+/// Drop guard for an in-flight request. Discards the connection pool if the request is abandoned
+/// after [`STALE_AFTER`].
+///
+/// When a server or load balancer disappears without closing its connections, all idle connections
+/// are dead. Each would otherwise cost another timeout, even after the server has recovered.
+struct Pending<'a> {
+    auth: &'a AuthClient,
+    connections: &'a Connections,
+    since: Option<Instant>,
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if self.since.is_some_and(|it| it.elapsed() >= STALE_AFTER) {
+            locked(&self.auth.pool).take_if(|(_, pool)| Arc::ptr_eq(pool, self.connections));
+        }
+    }
+}
+
+impl std::fmt::Debug for AuthClient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Door")
+            .field("server", &self.config.cluster_url)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Builds kube's connection stack without its request buffer, which the outer client already
+/// provides.
+fn connect(config: Config) -> kube::Result<Connections> {
+    let built = Cell::new(None);
+    let keep = layer_fn(|connections| built.set(Some(connections)));
+    ClientBuilder::try_from(config)?.with_layer(&keep);
+    let none = || kube::Error::Service("kube did not build a connection pool".into());
+    let connections = built.take().ok_or_else(none)?;
+    Ok(Arc::new(tokio::sync::Mutex::new(connections)))
+}
+
+async fn send(connections: &Connections, request: Request<Body>) -> Result<HttpResponse, BoxError> {
+    let response = connections.lock().await.ready().await?.call(request);
+    response.await
+}
+
+/// Clones a request, or returns `None` if its body is a stream.
+fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
+    let mut cloned = Request::new(request.body().try_clone()?);
+    cloned.method_mut().clone_from(request.method());
+    cloned.uri_mut().clone_from(request.uri());
+    cloned.headers_mut().clone_from(request.headers());
+    cloned.extensions_mut().clone_from(request.extensions());
+    Some(cloned)
+}

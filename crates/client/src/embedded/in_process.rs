@@ -1,0 +1,107 @@
+//! The synchronous fast path: a claim is granted during the call, or else handed to a task like any
+//! other claim.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::limits::ledger_key;
+use super::requests::new_stored_claim;
+use super::store::{Embedded, notify_losses};
+use super::stored_claim::StoredClaim;
+use crate::convert::claim_grant;
+use crate::data::Token;
+use crate::store::{
+    AtOnce, ClaimVersion, Direct, DirectId, Holder, NewClaim, Pace, StoreError, Take,
+};
+use sluice_core::{ClaimPhase, LimitKey, LimitKind};
+
+impl Direct for Embedded {
+    fn claim(&self, claim: NewClaim, holder: Arc<dyn Holder>) -> Result<AtOnce, StoreError> {
+        self.shared.with_after(
+            |server| {
+                let mut stored = new_stored_claim(server, claim)?;
+                stored.holder = Some(holder);
+                let uid = stored.view.uid.clone();
+                server.insert(stored);
+                Ok(uid)
+            },
+            |server, uid| {
+                let uid = uid?;
+                let stored = server.stored(&uid);
+                if stored.map(StoredClaim::phase) == Some(ClaimPhase::Granted) {
+                    return Ok(AtOnce::Granted(DirectId(uid)));
+                }
+                let spec = stored.map(|stored| stored.spec.clone()).unwrap_or_default();
+                Ok(AtOnce::Waits(DirectId(uid), spec))
+            },
+        )
+    }
+
+    fn tokens(&self, id: &DirectId) -> Vec<Token> {
+        self.shared.with(|server| {
+            let stored = server.stored(&id.0);
+            let leases = stored.map_or(&[][..], StoredClaim::leases);
+            leases
+                .iter()
+                .map(|lease| Token::from(&claim_grant(lease, 1)))
+                .collect()
+        })
+    }
+
+    fn give_back(&self, id: &DirectId) {
+        let mut inner = self.shared.enter();
+        inner.server.release(&id.0);
+        inner.server.flush_soon();
+        notify_losses(self.shared.leave(inner));
+    }
+
+    fn let_go(&self, id: &DirectId) -> Option<ClaimVersion> {
+        self.shared.with(|server| {
+            server.detach(&id.0);
+            let stored = server.stored(&id.0)?;
+            let (read, rejected) = (stored.read(), is_rejected(stored));
+            if rejected {
+                // No other caller can read this claim.
+                server.discard(&id.0);
+            }
+            Some(read)
+        })
+    }
+
+    fn pace(&self, limit: &str) -> Option<Pace> {
+        let inner = self.shared.lock();
+        if !inner.server.has_per_minute_limits() {
+            return None;
+        }
+        inner
+            .server
+            .pace(&ledger_key(LimitKind::Limit, limit).ok()?)
+    }
+
+    fn least_wait(&self, takes: &[Take]) -> Duration {
+        let takes = with_keys(takes);
+        let wait = self.shared.with(|server| server.least_wait(&takes));
+        Duration::from_millis(wait.0)
+    }
+
+    fn let_through(&self, takes: &[Take]) -> Duration {
+        let takes = with_keys(takes);
+        let wait = self.shared.with(|server| server.let_through(&takes));
+        Duration::from_millis(wait.0)
+    }
+}
+
+fn with_keys(takes: &[Take]) -> Vec<(LimitKey, Take)> {
+    let with_keys = |take: &Take| {
+        Some((
+            ledger_key(LimitKind::Limit, &take.limit).ok()?,
+            take.clone(),
+        ))
+    };
+    takes.iter().filter_map(with_keys).collect()
+}
+
+/// Returns whether the claim was denied or timed out, and so holds nothing.
+pub(super) fn is_rejected(stored: &StoredClaim) -> bool {
+    matches!(stored.phase(), ClaimPhase::Denied | ClaimPhase::TimedOut)
+}

@@ -1,0 +1,66 @@
+//! Snapshots of embedded limits and locks, including their holders.
+
+use super::server::{EmbeddedServer, limit_key};
+use super::store::NAMESPACE;
+use crate::convert::api_decay;
+use crate::data::{Found, HeldBy, LimitStatus, Wanted};
+use sluice_api::key::QualifiedKey;
+use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
+
+/// Maximum number of holders listed for a limit or lock.
+const HOLDERS_MAX: usize = 100;
+
+/// Returns the state of one limit or lock.
+pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> LimitStatus {
+    let kind = match wanted.lock {
+        true => LimitKind::Lock,
+        false => LimitKind::Limit,
+    };
+    let mut status = LimitStatus::of(wanted);
+    let Ok(key) = QualifiedKey::parse(&wanted.key) else {
+        return status;
+    };
+    let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
+    match server.limit(&limit_key(kind, namespace, &key.key.object_name())) {
+        None => status.missing = true,
+        Some(limit) => status.found = Some(found(server, kind, limit)),
+    }
+    status
+}
+
+fn found(server: &EmbeddedServer, kind: LimitKind, limit: &LimitObject) -> Found {
+    let mut found = Found {
+        slots: match (kind, &limit.spec) {
+            (LimitKind::Limit, Parsed::Read(spec)) => i64::try_from(spec.capacity).ok(),
+            _ => None,
+        },
+        ..Found::default()
+    };
+    if let Some(spec) = limit.spec.read() {
+        found.decay = spec.decay.map(api_decay);
+        if spec.mode == Mode::Paused {
+            found.idle = "is paused".to_owned();
+        }
+    }
+    if let Parsed::Read(status) = &limit.status {
+        found.held = status.in_use;
+        found.waiting = status.waiting;
+        if let Some(level) = status.level.filter(|_| found.decay.is_some()) {
+            found.coming_back = i64::try_from(level.slots()).unwrap_or(i64::MAX);
+        }
+        for lease in status.entries().take(HOLDERS_MAX) {
+            let holder = server
+                .stored(&lease.uid)
+                .map(|stored| stored.spec.holder.as_str());
+            found.holders.push(HeldBy {
+                who: format!("claim {}", lease.name),
+                claim: Some(lease.name.to_string()),
+                holder: holder.unwrap_or_default().to_owned(),
+            });
+            found
+                .tokens
+                .push(i64::try_from(lease.token.0).unwrap_or(i64::MAX));
+        }
+    }
+    found
+}

@@ -1,0 +1,169 @@
+//! Graceful shutdown: rejects new acquisitions and gives those in progress a limited time to
+//! finish. Tested by `tests/sdk_shared/ending.rs` and `tests/it/sdk/shutdown.rs`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Engine, name_lock};
+use crate::data::{LeaseState, Loss};
+use crate::hold::{Hold, Intent};
+
+/// How long to wait for tasks that detach from their claims, which requires no request.
+const DETACH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The result of closing a client, returned by [`Client::close`](crate::Client::close).
+///
+/// # Examples
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let client = sluice::client::Client::embedded([("matlab", 2)])?;
+/// let report = client.close(std::time::Duration::from_secs(10)).await;
+/// if !report.is_clean() {
+///     println!("{} ended, {:?} still held", report.ended, report.held);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DrainReport {
+    /// The number of acquisitions that finished during shutdown, either released or cancelled while
+    /// waiting.
+    pub ended: usize,
+    /// Names of the claims whose guards were still alive at the deadline. These slots are now lost,
+    /// and their leases are left to expire.
+    pub held: Vec<String>,
+    /// Names of the claims whose release was not acknowledged in time.
+    pub unreleased: Vec<String>,
+}
+
+impl DrainReport {
+    /// Returns `true` if everything was released and no lease is left to expire.
+    pub fn is_clean(&self) -> bool {
+        self.held.is_empty() && self.unreleased.is_empty()
+    }
+}
+
+impl Engine {
+    /// Closes the client and waits for all acquisitions to finish, for at most `within`.
+    /// `release_idle` is called after closing and before waiting, to release the claims that no
+    /// acquisition is using.
+    pub(crate) async fn drain(
+        self: &Arc<Self>,
+        within: Duration,
+        release_idle: impl FnOnce() + Send + 'static,
+    ) -> DrainReport {
+        let drained = drained(Arc::clone(self), within, release_idle);
+        let drained = self.handle.spawn(drained).await;
+        drained.unwrap_or_default()
+    }
+
+    /// Blocking version of [`Engine::drain`].
+    pub(crate) fn drain_blocking(
+        self: &Arc<Self>,
+        within: Duration,
+        release_idle: impl FnOnce() + Send + 'static,
+    ) -> DrainReport {
+        let (report, receiver) = std::sync::mpsc::sync_channel(1);
+        let drained = drained(Arc::clone(self), within, release_idle);
+        self.handle.spawn(async move {
+            let _ = report.send(drained.await);
+        });
+        let timeout = within.saturating_add(Duration::from_secs(1));
+        receiver.recv_timeout(timeout).unwrap_or_default()
+    }
+
+    /// Releases the slots of all live guards, which then report [`Loss::Closed`].
+    pub(crate) fn release_all(&self) {
+        let holds: Vec<Arc<Hold>> = self.inner().tasks.values().cloned().collect();
+        let guards = holds.iter().filter(|hold| !hold.is_pooled());
+        for hold in guards.filter(|hold| hold.intent() == Intent::Keep) {
+            hold.lose_and_release(Loss::Closed);
+        }
+    }
+}
+
+async fn drained(
+    engine: Arc<Engine>,
+    within: Duration,
+    release_idle: impl FnOnce() + Send + 'static,
+) -> DrainReport {
+    let deadline = Instant::now() + within;
+    let mut changed = engine.changed.subscribe();
+    // A pooled claim is not itself an acquisition.
+    let count = |tasks: &HashMap<u64, Arc<Hold>>| {
+        let acquisitions = tasks.values().filter(|hold| !hold.is_pooled());
+        acquisitions.count()
+    };
+    let before = {
+        let inner = engine.inner();
+        engine.closed.send_replace(true);
+        count(&inner.tasks)
+    };
+    release_idle();
+    loop {
+        {
+            let inner = engine.inner();
+            if inner.tasks.is_empty() && inner.orphans.is_empty() {
+                break;
+            }
+        }
+        let ended = tokio::time::timeout_at(deadline, changed.changed());
+        if ended.await.is_err() {
+            break;
+        }
+    }
+    let (tasks, left, orphans) = {
+        let inner = engine.inner();
+        let orphans = inner.orphans.iter().cloned().collect();
+        (inner.tasks.clone(), count(&inner.tasks), orphans)
+    };
+    let mut report = DrainReport {
+        ended: before.saturating_sub(left),
+        unreleased: orphans,
+        ..DrainReport::default()
+    };
+    let mut left = Vec::new();
+    let mut leave = |task, hold: &Hold| left.push((task, hold.name().to_owned()));
+    for (task, hold) in tasks {
+        if hold.is_pooled() && hold.is_in_use() {
+            // The claim's fate follows that of the guard using it.
+            leave(task, &hold);
+            continue;
+        }
+        let state = hold.lease_state();
+        if state == Some(LeaseState::Lost) {
+            hold.set_intent(Intent::Detach);
+            leave(task, &hold);
+        } else if hold.intent() == Intent::Keep && state.is_some() {
+            report.held.push(hold.name().to_owned());
+            engine.mark_untouchable(&hold.uid());
+            hold.lose(Loss::Closed);
+            hold.set_intent(Intent::Detach);
+            leave(task, &hold);
+        } else {
+            report.unreleased.push(hold.name().to_owned());
+        }
+    }
+    // These tasks send no more requests. Wait for them so that their claim names are free on
+    // return.
+    let ended = async {
+        for (task, name) in &left {
+            while engine.inner().tasks.contains_key(task) {
+                if changed.changed().await.is_err() {
+                    return;
+                }
+            }
+            name_lock::wait_until_free(name).await;
+        }
+    };
+    let _ = tokio::time::timeout(DETACH_TIMEOUT, ended).await;
+    report.held.sort_unstable();
+    report.unreleased.sort_unstable();
+    report
+}

@@ -1,0 +1,231 @@
+//! The balance of this client on each rate limit. A state machine without I/O.
+//!
+//! Callers report how much more or less a call used than its request took ([`Client::spent`](crate::Client::spent)),
+//! and the next request for the limit settles the difference. A debt stays until it is paid. A refund expires (`credit`).
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use sluice_api::Decay;
+
+use super::credit::Credit;
+use crate::data::Stamp;
+
+/// The maximum number of limits with an account.
+const LIMITS_MAX: usize = 1_000;
+/// How long the result of reading a limit is cached.
+const READ_TTL: Duration = Duration::from_secs(60);
+/// The delay before a failed read is retried.
+const READ_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Repeating a request wastes the slots of its first grant, so after that requests get no discount for this long.
+const DISCOUNT_BACKOFF: Duration = Duration::from_secs(60);
+
+/// The accounts, by limit.
+#[derive(Debug, Default)]
+pub(crate) struct RateDebt(HashMap<String, Account>);
+
+/// The cached result of reading a limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KnownLimit {
+    /// The maximum size of one request.
+    pub(crate) slots: u32,
+    pub(crate) decay: Option<Decay>,
+}
+
+/// The result of [`RateDebt::spend`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Spend {
+    Recorded,
+    /// Recorded, but the client has never requested this limit, so the name may be misspelt.
+    NewLimit,
+    /// Not recorded, because too many limits have debts.
+    TooManyLimits,
+}
+
+#[derive(Debug)]
+struct Account {
+    debt: u64,
+    credit: Credit,
+    /// The part of the credit that requests in flight rely on.
+    reserved: u64,
+    /// Expired refunds, up to the size of the last request. They offset later overuse, but never lower a request.
+    allowance: u64,
+    last_named: u32,
+    /// When a discount last expired while its request was waiting.
+    revoked_at: Option<Stamp>,
+    limit: Option<KnownLimit>,
+    read_at: Option<Stamp>,
+}
+
+impl RateDebt {
+    /// Records that a call used this many slots more than were taken for it, or fewer if negative.
+    pub(crate) fn spend(&mut self, limit: &str, slots: i64, now: Stamp) -> Spend {
+        let is_new = !self.0.contains_key(limit);
+        let Some(account) = self.open(limit, now) else {
+            return Spend::TooManyLimits;
+        };
+        match slots > 0 {
+            true => account.overuse(slots.unsigned_abs(), now),
+            false => account.refund(slots.unsigned_abs(), now),
+        }
+        match is_new {
+            true => Spend::NewLimit,
+            false => Spend::Recorded,
+        }
+    }
+
+    /// Returns whether the next request for this limit has something to settle.
+    pub(crate) fn has_balance(&self, limit: &str) -> bool {
+        let account = self.0.get(limit);
+        account.is_some_and(|it| it.debt > 0 || it.credit.balance() > 0)
+    }
+
+    /// Returns whether the limit has to be read, because there is no recent result.
+    pub(crate) fn is_unread(&self, limit: &str, now: Stamp) -> bool {
+        self.0.get(limit).is_none_or(|account| {
+            let valid_for = account.limit.map_or(READ_RETRY_DELAY, |_| READ_TTL);
+            let read_at = account.read_at;
+            read_at.is_none_or(|at| now.at_most_since(at) >= valid_for)
+        })
+    }
+
+    /// Records the result of reading a limit. After a failed read the previous result stays valid. Returns whether
+    /// there is one.
+    pub(crate) fn read(&mut self, limit: &str, known: Option<KnownLimit>, now: Stamp) -> bool {
+        self.open(limit, now).is_some_and(|account| {
+            account.limit = known.or(account.limit);
+            account.read_at = Some(now);
+            account.limit.is_some()
+        })
+    }
+
+    /// Returns the time in which the limit refills one slot, if that is known.
+    pub(crate) fn slot_time(&self, limit: &str) -> Option<Duration> {
+        let decay = self.0.get(limit)?.limit?.decay?;
+        Duration::from_secs(decay.per_seconds.unsigned_abs().into())
+            .checked_div(decay.slots.unsigned_abs())
+    }
+
+    /// Returns how many slots a request for `named` slots takes: at least one, and at most all
+    /// slots of the limit. Follow it with [`RateDebt::granted`] or [`RateDebt::undo`].
+    pub(crate) fn take(&mut self, limit: &str, named: u32, now: Stamp) -> u32 {
+        let Some(account) = self.open(limit, now) else {
+            return named;
+        };
+        let Some(known) = account.limit else {
+            return named;
+        };
+        let at_most = |slots: u64, most: u32| u32::try_from(slots).unwrap_or(most).min(most);
+        let paid = at_most(account.debt, known.slots.saturating_sub(named));
+        account.debt -= u64::from(paid);
+        // A request for more than the limit has gets no discount, so that it is still denied.
+        let revoked_at = account.revoked_at;
+        let backs_off = revoked_at.is_some_and(|at| now.at_most_since(at) < DISCOUNT_BACKOFF);
+        if paid > 0 || named > known.slots || known.decay.is_none() || backs_off {
+            return named + paid;
+        }
+        let discount = at_most(account.unreserved(), named.saturating_sub(1));
+        account.reserved += u64::from(discount);
+        named - discount
+    }
+
+    /// Checks a request's discount after its grant. If the credit expired more than `tolerance` ago, revokes the
+    /// discount and returns true: the request has to be repeated in full.
+    pub(crate) fn revoke_expired(
+        &mut self,
+        limit: &str,
+        discount: u32,
+        tolerance: Duration,
+        now: Stamp,
+    ) -> bool {
+        let slot_time = self.slot_time(limit).unwrap_or_default();
+        let Some(account) = self.open(limit, now) else {
+            return true;
+        };
+        let uncovered = account.reserved.saturating_sub(account.credit.balance());
+        let uncovered = u32::try_from(uncovered).unwrap_or(u32::MAX);
+        if uncovered <= 1 || slot_time.saturating_mul(uncovered) <= tolerance {
+            return false;
+        }
+        account.reserved = account.reserved.saturating_sub(discount.into());
+        account.revoked_at = Some(now);
+        true
+    }
+
+    /// Records that a request was granted.
+    pub(crate) fn granted(&mut self, limit: &str, named: u32, took: u32, now: Stamp) {
+        if let Some(account) = self.open(limit, now) {
+            let discount = named.saturating_sub(took).into();
+            account.reserved = account.reserved.saturating_sub(discount);
+            account.credit.take(named.max(took).into(), discount, now);
+            account.last_named = named;
+        }
+    }
+
+    /// Undoes [`RateDebt::take`] for a request that was not granted.
+    pub(crate) fn undo(&mut self, limit: &str, named: u32, took: u32, now: Stamp) {
+        if let Some(account) = self.open(limit, now) {
+            let discount = named.saturating_sub(took).into();
+            account.reserved = account.reserved.saturating_sub(discount);
+            account.debt += u64::from(took.saturating_sub(named));
+        }
+    }
+
+    /// Returns the up-to-date account of a limit, creating it if there is capacity.
+    fn open(&mut self, limit: &str, now: Stamp) -> Option<&mut Account> {
+        if !self.0.contains_key(limit) {
+            if self.0.len() >= LIMITS_MAX {
+                // Forgetting credit is safe. Forgetting a debt is not.
+                self.0.retain(|_, it| it.debt > 0 || it.reserved > 0);
+            }
+            if self.0.len() >= LIMITS_MAX {
+                return None;
+            }
+            self.0.insert(limit.to_owned(), Account::new(now));
+        }
+        let account = self.0.get_mut(limit)?;
+        if let Some(decay) = account.limit.and_then(|it| it.decay) {
+            account.credit.refill(decay, now);
+        }
+        Some(account)
+    }
+}
+
+impl Account {
+    fn new(now: Stamp) -> Self {
+        Self {
+            debt: 0,
+            credit: Credit::new(now),
+            reserved: 0,
+            allowance: 0,
+            last_named: 0,
+            revoked_at: None,
+            limit: None,
+            read_at: None,
+        }
+    }
+
+    fn unreserved(&self) -> u64 {
+        self.credit.balance().saturating_sub(self.reserved)
+    }
+
+    fn overuse(&mut self, slots: u64, now: Stamp) {
+        self.credit.report(0, now);
+        let allowed = slots.min(self.allowance);
+        self.allowance -= allowed;
+        let covered = (slots - allowed).min(self.unreserved());
+        self.credit.spend(covered);
+        self.debt = self.debt.saturating_add(slots - allowed - covered);
+    }
+
+    fn refund(&mut self, slots: u64, now: Stamp) {
+        let repaid = slots.min(self.debt);
+        self.debt -= repaid;
+        let expired = self.credit.report(slots - repaid, now);
+        self.allowance = (self.allowance + expired).min(self.last_named.into());
+    }
+}
+
+#[cfg(test)]
+#[path = "rate_debt_tests.rs"]
+mod tests;

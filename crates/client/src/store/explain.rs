@@ -1,0 +1,420 @@
+//! Explains why a request is not granted: the usage and holders of its limits, and which limits do
+//! not exist.
+//!
+//! If the limits are unreadable or do not explain the wait, the controller's message on the claim
+//! is used instead (see `crates/core/src/messages`). The result is informational only. Also tested
+//! by `tests/sdk_shared/acquiring.rs`.
+
+use std::time::Duration;
+
+use super::{Store, StoreError};
+use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
+use sluice_api::claim::ClaimPhase;
+use sluice_core::{Reason, ahead_in, unread};
+
+/// Maximum number of holders listed in a message.
+const HOLDERS_LISTED_MAX: usize = 5;
+/// Timeout for reading the state, after which the message is built without it.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The shorter timeout for a server that has never responded.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Placeholder name to read if there is no claim yet. An empty name would list all claims.
+const NO_CLAIM: &str = "none";
+/// Time within which a running controller reports waiting requests in the status of a limit or
+/// lock.
+const COUNTED_WITHIN: Duration = Duration::from_secs(10);
+/// Time within which a running controller grants free slots.
+const GRANTED_WITHIN: Duration = Duration::from_secs(3);
+/// Message fragment for when no controller is running.
+pub(crate) const NO_CONTROLLER: &str =
+    "no controller is responding (run `sluice check` for details)";
+
+/// The controller's explanation in a claim's status.
+#[derive(Debug)]
+struct StatusMessage {
+    reason: Reason,
+    message: String,
+    ahead: Option<u32>,
+}
+
+/// Explains why a request is still not granted after `waited`, as a message and as values. `claim`
+/// is the name of its claim, if it has one.
+pub(crate) async fn explain(
+    store: &dyn Store,
+    wanted: &[Wanted],
+    waited: Duration,
+    claim: Option<&str>,
+) -> (String, Obstacles) {
+    let (limits, reported) = read_state(store, wanted, claim).await;
+    let text = detail(waited, &limits, reported.as_ref());
+    let ahead = reported.and_then(|reported| reported.ahead);
+    (text, Obstacles { limits, ahead })
+}
+
+/// Like [`explain`], but returns only the message, with holders shortened by [`abbreviate`].
+pub(crate) async fn brief(
+    store: &dyn Store,
+    wanted: &[Wanted],
+    waited: Duration,
+    claim: Option<&str>,
+) -> String {
+    let (mut limits, status) = read_state(store, wanted, claim).await;
+    abbreviate(&mut limits);
+    detail(waited, &limits, status.as_ref())
+}
+
+/// Shows each holder that has a description by that description alone. Claim names are long and
+/// random.
+fn abbreviate(statuses: &mut [LimitStatus]) {
+    let found = statuses.iter_mut().filter_map(|it| it.found.as_mut());
+    for held_by in found.flat_map(|it| &mut it.holders) {
+        if !held_by.holder.is_empty() {
+            held_by.who = std::mem::take(&mut held_by.holder);
+        }
+    }
+}
+
+/// Reads the limits and the claim's status concurrently. Returns neither on a timeout.
+async fn read_state(
+    store: &dyn Store,
+    wanted: &[Wanted],
+    claim: Option<&str>,
+) -> (Vec<LimitStatus>, Option<StatusMessage>) {
+    let reads = futures::future::join(statuses(store, wanted), status_message(store, claim));
+    let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
+    read.unwrap_or_default()
+}
+
+async fn status_message(store: &dyn Store, claim: Option<&str>) -> Option<StatusMessage> {
+    let (claim, ahead) = store.get_with_position(claim?).await.ok()??;
+    if claim.status.phase == ClaimPhase::Granted {
+        // The claim was granted to another acquisition of this client.
+        return None;
+    }
+    let (reason, message) = (claim.status.reason, claim.status.message);
+    (!reason.is_empty()).then(|| StatusMessage {
+        reason: Reason::parse(&reason),
+        message: without_timeout_prefix(&message).to_owned(),
+        // Older controllers and CRDs have no `status.ahead`.
+        ahead: ahead.or_else(|| ahead_in(&message)),
+    })
+}
+
+/// Strips "not granted within 5 s (spec.timeoutSeconds); " from the controller's message, because
+/// the SDK's error already reports the timeout.
+///
+/// This is for display only. A message that is worded differently is shown in full.
+fn without_timeout_prefix(message: &str) -> &str {
+    let parts = message.split_once("(spec.timeoutSeconds); ");
+    parts.map_or(message, |(_, cause)| cause)
+}
+
+/// Checks that the server responds by reading `claim`, which need not exist. `has_responded` is set
+/// if the server has responded before.
+pub(crate) async fn check_responds(
+    store: &dyn Store,
+    claim: &str,
+    has_responded: bool,
+) -> Result<(), String> {
+    let timeout = match has_responded {
+        true => READ_TIMEOUT,
+        false => FIRST_READ_TIMEOUT,
+    };
+    let claim = if claim.is_empty() { NO_CLAIM } else { claim };
+    match tokio::time::timeout(timeout, store.get(claim)).await {
+        Ok(Err(StoreError::Unknown(why))) => Err(why),
+        Ok(_) => Ok(()),
+        Err(_) => Err("request timed out".to_owned()),
+    }
+}
+
+/// Reads the state of these limits and locks, and the descriptions of their first few holders.
+pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
+    let mut statuses = store.limit_statuses(wanted).await;
+    let found = statuses
+        .iter_mut()
+        .filter_map(|status| status.found.as_mut());
+    let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
+    let lookups = lookups.map(|held_by| load_description(store, held_by));
+    futures::future::join_all(lookups).await;
+    statuses
+}
+
+/// Fills in a holder's description from its claim, if the claim is readable.
+pub(crate) async fn load_description(store: &dyn Store, held_by: &mut HeldBy) {
+    let Some(name) = held_by
+        .claim
+        .as_deref()
+        .filter(|_| held_by.holder.is_empty())
+    else {
+        return;
+    };
+    // If the claim is unreadable, the message still includes its name.
+    if let Ok(Some(claim)) = store.get(name).await {
+        held_by.holder = claim.spec.holder;
+    }
+}
+
+/// Formats the explanation for a request that has waited for `waited`.
+fn detail(waited: Duration, statuses: &[LimitStatus], reported: Option<&StatusMessage>) -> String {
+    if let Some(reported) = reported
+        && !explains(statuses, reported.reason)
+    {
+        return reported.message.clone();
+    }
+    let mut parts: Vec<String> = statuses.iter().filter_map(status).collect();
+    if is_controller_absent(waited, statuses) {
+        parts.push(NO_CONTROLLER.to_owned());
+    }
+    if parts.is_empty() {
+        "failed to read what is blocking the request".to_owned()
+    } else {
+        parts.join("; ")
+    }
+}
+
+/// Returns whether no controller appears to be running. A running controller counts waiting
+/// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`].
+fn is_controller_absent(waited: Duration, statuses: &[LimitStatus]) -> bool {
+    let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
+    let uncounted = found.clone().any(|it| it.waiting == 0);
+    let is_free =
+        |it: &Found| it.held == 0 && it.coming_back == 0 && it.waiting == 0 && it.idle.is_empty();
+    let free =
+        !statuses.is_empty() && found.clone().count() == statuses.len() && found.all(is_free);
+    waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free
+}
+
+/// Returns whether the statuses alone explain the reason that the controller reported.
+fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
+    let stops = |status: &LimitStatus| {
+        status.missing || status.found.as_ref().is_some_and(|it| !it.idle.is_empty())
+    };
+    let is_full = |status: &LimitStatus| {
+        let used = |it: &Found| it.held.saturating_add(it.coming_back);
+        let found = status.found.as_ref();
+        found.is_some_and(|it| it.slots.map_or(it.held > 0, |slots| used(it) >= slots))
+    };
+    let is_read = |status: &LimitStatus| status.missing || status.found.is_some();
+    let for_capacity = reason.is_capacity() || reason == Reason::SlotTimeout;
+    statuses.iter().all(is_read)
+        && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
+}
+
+fn status(status: &LimitStatus) -> Option<String> {
+    let what = &status.what;
+    if status.missing {
+        return Some(format!("{what} does not exist"));
+    }
+    let Some(found) = &status.found else {
+        return Some(unread(what));
+    };
+    if !found.idle.is_empty() {
+        return Some(format!("{what} {}", found.idle));
+    }
+    let held = match found.slots {
+        Some(slots) if found.coming_back > 0 => {
+            let used = found.held.saturating_add(found.coming_back);
+            format!("{used} of {slots} slots are used and refilling")
+        }
+        Some(slots) => format!("{} of {slots} slots are held", found.held),
+        None if found.held == 0 => "not held".to_owned(),
+        None => "held".to_owned(),
+    };
+    Some(format!(
+        "{what}: {held}{}{}",
+        holders(found),
+        match found.waiting {
+            0 => String::new(),
+            waiting => format!(", {waiting} waiting"),
+        }
+    ))
+}
+
+fn holders(found: &Found) -> String {
+    if found.holders.is_empty() {
+        return String::new();
+    }
+    let named = found.holders.iter().take(HOLDERS_LISTED_MAX);
+    let named: Vec<String> = named.map(ToString::to_string).collect();
+    let by = if found.coming_back > 0 {
+        ", held by"
+    } else {
+        " by"
+    };
+    let mut text = format!("{by} {}", named.join(", "));
+    let more = found.holders.len().saturating_sub(HOLDERS_LISTED_MAX);
+    if more > 0 {
+        text.push_str(&format!(" and {more} more"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holder(number: u32) -> HeldBy {
+        HeldBy {
+            who: format!("pod p{number}"),
+            ..HeldBy::default()
+        }
+    }
+
+    const SOON: Duration = Duration::from_secs(1);
+
+    fn limit(found: Found) -> LimitStatus {
+        LimitStatus {
+            what: "limit api".to_owned(),
+            found: Some(found),
+            missing: false,
+        }
+    }
+
+    #[test]
+    fn slots_that_come_back_with_time_are_named_beside_held_ones() {
+        let mut rated = Found {
+            slots: Some(10),
+            coming_back: 10,
+            waiting: 1,
+            ..Found::default()
+        };
+        assert_eq!(
+            detail(SOON, &[limit(rated.clone())], None),
+            "limit api: 10 of 10 slots are used and refilling, 1 waiting"
+        );
+        rated.held = 1;
+        rated.coming_back = 9;
+        rated.holders.push(HeldBy {
+            who: "claim c".to_owned(),
+            claim: Some("c".to_owned()),
+            holder: "run 7".to_owned(),
+        });
+        assert_eq!(
+            detail(SOON, &[limit(rated)], None),
+            "limit api: 10 of 10 slots are used and refilling, held by claim c (run 7), 1 waiting"
+        );
+    }
+
+    #[test]
+    fn a_message_names_what_blocks_a_request() {
+        let full = limit(Found {
+            slots: Some(7),
+            held: 7,
+            waiting: 2,
+            holders: (1..=7).map(holder).collect(),
+            ..Found::default()
+        });
+        let missing = LimitStatus {
+            what: "lock deploy".to_owned(),
+            missing: true,
+            ..LimitStatus::default()
+        };
+        assert_eq!(
+            detail(SOON, &[full, missing], None),
+            "limit api: 7 of 7 slots are held by pod p1, pod p2, pod p3, pod p4, pod p5 and 2 more, 2 waiting; \
+             lock deploy does not exist"
+        );
+        assert_eq!(
+            detail(SOON, &[], None),
+            "failed to read what is blocking the request"
+        );
+        let paused = limit(Found {
+            idle: "is paused".to_owned(),
+            slots: Some(3),
+            held: 2,
+            waiting: 1,
+            ..Found::default()
+        });
+        assert_eq!(detail(SOON, &[paused], None), "limit api is paused");
+    }
+
+    #[test]
+    fn the_brief_form_shows_holders_by_their_description() {
+        let claim = |name: &str, description: &str| HeldBy {
+            who: format!("claim {name}"),
+            claim: Some(name.to_owned()),
+            holder: description.to_owned(),
+        };
+        let mut statuses = [limit(Found {
+            slots: Some(3),
+            held: 3,
+            holders: vec![claim("a", ""), claim("b", "release 1.4 (beta)"), holder(1)],
+            ..Found::default()
+        })];
+        abbreviate(&mut statuses);
+        assert_eq!(
+            detail(SOON, &statuses, None),
+            "limit api: 3 of 3 slots are held by claim a, release 1.4 (beta), pod p1"
+        );
+    }
+
+    /// `sluice why` uses the same message for a claim.
+    #[test]
+    fn the_controllers_message_is_used_if_statuses_explain_nothing() {
+        let status_message = |reason: &str| StatusMessage {
+            reason: Reason::parse(reason),
+            message: "the controller's message".to_owned(),
+            ahead: None,
+        };
+        let full = Found {
+            slots: Some(2),
+            held: 2,
+            ..Found::default()
+        };
+        let half = Found {
+            held: 1,
+            ..full.clone()
+        };
+        let hidden = LimitStatus {
+            what: "limit own/api".to_owned(),
+            ..LimitStatus::default()
+        };
+        for (status, reason, uses_message) in [
+            (limit(full.clone()), "WaitingForSlots", false),
+            (limit(full.clone()), "SlotTimeout", false),
+            (limit(full), "NamespaceFull", true),
+            // The request needs more slots than the one that is free.
+            (limit(half), "WaitingForSlots", true),
+            (hidden.clone(), "WaitingForSlots", true),
+        ] {
+            let text = detail(
+                SOON,
+                std::slice::from_ref(&status),
+                Some(&status_message(reason)),
+            );
+            assert_eq!(
+                text == "the controller's message",
+                uses_message,
+                "{reason}: {text}"
+            );
+        }
+        assert_eq!(
+            detail(SOON, &[hidden], None),
+            "permission denied reading limit own/api, and the controller has not reported a reason yet"
+        );
+    }
+
+    #[test]
+    fn a_request_that_is_not_counted_in_time_waits_for_a_controller() {
+        let seconds = Duration::from_secs;
+        let reports_no_controller = |waited: u64, found: Found| {
+            detail(seconds(waited), &[limit(found)], None).contains("no controller is responding")
+        };
+        let free = Found::default();
+        assert!(!reports_no_controller(2, free.clone()) && reports_no_controller(3, free.clone()));
+        let full = Found {
+            slots: Some(1),
+            held: 1,
+            ..Found::default()
+        };
+        assert!(!reports_no_controller(9, full.clone()) && reports_no_controller(10, full.clone()));
+        let counted = Found { waiting: 1, ..full };
+        assert!(!reports_no_controller(600, counted));
+        let paused = Found {
+            idle: "is paused".to_owned(),
+            ..free
+        };
+        assert!(!reports_no_controller(9, paused));
+    }
+}

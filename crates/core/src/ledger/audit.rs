@@ -1,0 +1,67 @@
+//! Consistency checks that recompute the ledger's derived state from its durable state.
+//!
+//! The audit shares no code with the decision logic, so that it cannot repeat the same mistakes.
+//! Each layer checks itself (`limit/audit.rs`, `request/audit.rs`), and this module checks the
+//! layers against each other. The audit runs after every step of a ledger test (less often with
+//! many requests), and after every eighth batch of updates in debug builds of the controller.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Ledger;
+use crate::data::{LimitKey, Uid};
+use crate::limit::Violation;
+
+/// An invariant violation.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Finding {
+    /// The number of the invariant in docs/internals/design.md, section 5.2, or 0 for internal
+    /// bookkeeping.
+    pub invariant: u8,
+    /// A description of the violation that names the affected object.
+    pub what: String,
+}
+
+/// Returns all invariant violations in `ledger`.
+pub fn audit(ledger: &Ledger) -> Vec<Finding> {
+    let limits = ledger.context.limits.iter();
+    let mut violations: Vec<Violation> = limits.flat_map(|(_, limit)| limit.audit()).collect();
+    for (uid, request) in &ledger.requests {
+        // An enqueued request has not been reconciled yet, so its state may be stale.
+        if !ledger.work_queue.has_request(uid) {
+            violations.extend(request.audit(&ledger.context));
+        }
+        if !ledger.context.queues.contains(request.queue_state()) {
+            violations.push((
+                0,
+                format!("{uid} is marked as queued but is missing from its queue"),
+            ));
+        }
+    }
+    audit_indexes(ledger, &mut violations);
+    let finding = |(invariant, what)| Finding { invariant, what };
+    violations.into_iter().map(finding).collect()
+}
+
+/// Checks that each request indexes exactly its own leases, and that every lease belongs to a
+/// request.
+fn audit_indexes(ledger: &Ledger, violations: &mut Vec<Violation>) {
+    let mut holders: BTreeMap<&Uid, BTreeSet<&LimitKey>> = BTreeMap::new();
+    for (key, limit) in ledger.context.limits.iter() {
+        for uid in limit.holders() {
+            holders.entry(uid).or_default().insert(key);
+        }
+    }
+    for (uid, request) in &ledger.requests {
+        let held = holders.remove(uid).unwrap_or_default();
+        if !held.iter().copied().eq(request.held()) {
+            let indexed = request.held();
+            violations.push((
+                0,
+                format!("{uid} holds {held:?}, but its index lists {indexed:?}"),
+            ));
+        }
+    }
+    for (uid, held) in holders {
+        violations.push((0, format!("unknown request {uid} holds {held:?}")));
+    }
+}

@@ -1,0 +1,230 @@
+//! Emits Kubernetes events, with rate limiting and deduplication. Events never delay a grant.
+//!
+//! A waiting pod gets an event after two seconds, and another only when the cause changes. One
+//! token bucket limits all events. Suppressed events are summarised in an event on the limit. The
+//! messages are in `messages/events.rs` and are formatted only for events that are emitted.
+
+use std::collections::BTreeMap;
+
+use super::Ledger;
+use super::timers::Timer;
+use crate::data::bounds::{
+    EVENT_SUMMARY_EVERY, EVENTS_BURST, EVENTS_PER_SECOND, NOTICE_AFTER, NOTICES_PER_SECOND,
+    RECHECK_EVERY,
+};
+use crate::data::{About, Effect, Event, LimitKey, Span, Tick, Uid};
+use crate::limit::Limit;
+use crate::messages::{Cause, EventMessage};
+
+/// Maximum length of an event note, in bytes. The API server rejects notes over 1 kB.
+const NOTE_BYTES_MAX: usize = 1_000;
+
+/// Rate-limiting state for events.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct EventRecorder {
+    bucket: TokenBucket,
+    /// Number of suppressed events per limit.
+    suppressed: BTreeMap<LimitKey, u64>,
+}
+
+/// A token bucket driven by the ledger's ticks.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct TokenBucket {
+    /// Remaining tokens, in thousandths, or `None` if the bucket is full.
+    level: Option<u64>,
+    at: Tick,
+}
+
+impl TokenBucket {
+    /// Takes a token. Returns `false` if none is available.
+    fn take(&mut self, now: Tick) -> bool {
+        let gained = now.since(self.at).0.saturating_mul(EVENTS_PER_SECOND);
+        let max = EVENTS_BURST.saturating_mul(1000);
+        let level = self
+            .level
+            .map_or(max, |level| level.saturating_add(gained).min(max));
+        self.at = now;
+        self.level = Some(level.saturating_sub(if level >= 1000 { 1000 } else { 0 }));
+        level >= 1000
+    }
+
+    /// Returns whether a token is available for an event about a single request. The last token is
+    /// reserved for other events.
+    fn has_spare_token(&self, now: Tick) -> bool {
+        let mut copy = self.clone();
+        copy.take(now) && copy.take(now)
+    }
+}
+
+impl Ledger {
+    /// Emits an event if the rate limit allows it. Returns `true` if it was emitted.
+    pub(super) fn emit(&mut self, about: About, message: EventMessage) -> bool {
+        if !self.options.events || !self.event_recorder.bucket.take(self.context.now.tick) {
+            self.stats.events_held_back = self.stats.events_held_back.saturating_add(1);
+            return false;
+        }
+        let (warning, reason) = (message.is_warning(), message.reason());
+        let mut note = message.note();
+        note.truncate(note.floor_char_boundary(NOTE_BYTES_MAX));
+        self.work_queue.effect(Effect::Event(Box::new(Event {
+            about,
+            warning,
+            reason,
+            note,
+        })));
+        true
+    }
+
+    /// Emits an event about a limit, if the limit exists.
+    pub(super) fn emit_for_limit(&mut self, key: &LimitKey, message: EventMessage) -> bool {
+        let Some(uid) = self.context.limits.uid(key).cloned() else {
+            return false;
+        };
+        let key = key.clone();
+        self.emit(About::Limit { key, uid }, message)
+    }
+
+    /// Emits an event about a pod or claim.
+    pub(super) fn emit_for_request(&mut self, uid: &Uid, message: EventMessage) -> bool {
+        let Some(request) = self.requests.get(uid) else {
+            return false;
+        };
+        let view = request.view();
+        let about = About::Request {
+            kind: view.kind(),
+            uid: uid.clone(),
+            namespace: view.namespace.clone(),
+            name: view.name.clone(),
+        };
+        self.emit(about, message)
+    }
+
+    /// Schedules an event that reports why a request is waiting, if it is still waiting by then.
+    pub(super) fn schedule_wait_event(&mut self, uid: &Uid) {
+        if self.options.events {
+            let at = self.context.now.tick.after(NOTICE_AFTER);
+            self.work_queue.wake(at, Timer::WaitEvent(uid.clone()));
+        }
+    }
+
+    /// Emits an event that reports why a request is waiting, unless that cause was already
+    /// reported.
+    pub(super) fn emit_wait_event(&mut self, uid: &Uid) {
+        let now = self.context.now.tick;
+        let Some(request) = self.requests.get(uid) else {
+            return;
+        };
+        // A failing Job already has an event that reports why.
+        if !request.is_waiting() || request.is_failing() || !self.options.events {
+            return;
+        }
+        // The cause can change without any update to the request, so recheck it periodically. The
+        // interval grows with the number of requests.
+        let waiting = u64::try_from(self.requests.len()).unwrap_or(u64::MAX);
+        let interval = Span::seconds(waiting / NOTICES_PER_SECOND).max(RECHECK_EVERY);
+        self.work_queue
+            .wake(now.after(interval), Timer::WaitEvent(uid.clone()));
+        let state = request.queue_state();
+        let Some(cause) = self.context.wait_cause(state) else {
+            return;
+        };
+        let reported = request.reported_cause();
+        // A separate event reports that the grant cannot be aborted, and it must remain the latest.
+        if request.is_abort_stuck(now).is_some() {
+            return;
+        }
+        if cause == Cause::RequestDeleting || reported.is_some_and(|it| is_redundant(it, &cause)) {
+            return;
+        }
+        // A request without a shape is not in any queue, so it is excluded from the summary of the
+        // limit it names.
+        let waits_for = state.shape().and(cause.limit()).cloned();
+        let has_token = self.event_recorder.bucket.has_spare_token(now);
+        if has_token {
+            let namespace = &request.view().namespace;
+            let reserver = self.reserver(request, &cause);
+            let note = self
+                .context
+                .explain_among(state, namespace, &cause, true, reserver);
+            if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), note.text.clone())) {
+                self.with_request(uid, |request, context, actions| {
+                    request.explain(cause.reason(), &note, context, actions);
+                    request.set_reported_cause(cause);
+                });
+                return;
+            }
+        }
+        self.record_suppressed(waits_for);
+    }
+
+    /// Counts a suppressed event towards the summary of its limit.
+    fn record_suppressed(&mut self, limit: Option<LimitKey>) {
+        let Some(key) = limit else { return };
+        let count = self.event_recorder.suppressed.entry(key).or_default();
+        if *count == 0 {
+            let at = self.context.now.tick.after(EVENT_SUMMARY_EVERY);
+            self.work_queue.wake(at, Timer::Summary);
+        }
+        *count = count.saturating_add(1);
+    }
+
+    /// Emits one summary event on each limit whose waiting requests had their events suppressed.
+    pub(super) fn emit_summaries(&mut self) {
+        let limits = &self.context.limits;
+        let suppressed = &mut self.event_recorder.suppressed;
+        suppressed.retain(|key, _| limits.get(key).is_some());
+        let keys: Vec<LimitKey> = suppressed.keys().cloned().collect();
+        for key in keys {
+            if self.context.limits.existing(&key).is_none() {
+                continue;
+            }
+            let waiting = self.context.queues.waiting(&key);
+            if self.emit_for_limit(&key, EventMessage::ManyWaiting(key.clone(), waiting)) {
+                self.event_recorder.suppressed.remove(&key);
+            } else {
+                let at = self.context.now.tick.after(EVENT_SUMMARY_EVERY);
+                self.work_queue.wake(at, Timer::Summary);
+            }
+        }
+    }
+
+    /// Emits an event for each limit that is already quarantined at the start of a leadership term.
+    pub(super) fn emit_quarantines(&mut self) {
+        let all = self.context.limits.iter();
+        let quarantined = all.filter(|(_, limit)| limit.quarantine().is_some());
+        let keys: Vec<LimitKey> = quarantined.map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            self.emit_quarantine(&key);
+        }
+    }
+
+    /// Emits an event for the start or end of a quarantine, since the status may not be writable.
+    pub(super) fn emit_quarantine(&mut self, key: &LimitKey) {
+        let quarantine = self.context.limits.get(key).and_then(Limit::quarantine);
+        let message = quarantine.map_or(EventMessage::QuarantineEnded, EventMessage::Quarantined);
+        self.emit_for_limit(key, message);
+    }
+}
+
+/// Returns `true` if the new cause needs no event: it is unchanged or transient, or the request is
+/// still waiting for capacity.
+fn is_redundant(reported: &Cause, current: &Cause) -> bool {
+    let is_capacity = |cause: &Cause| matches!(cause, Cause::NoRoom(_) | Cause::Reserved(_));
+    reported == current
+        || matches!(current, Cause::Unsettled | Cause::NotCounted(_))
+        || (is_capacity(reported) && is_capacity(current))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bucket_allows_a_burst_and_then_a_fixed_rate() {
+        let mut bucket = TokenBucket::default();
+        let burst = (0..1000).filter(|_| bucket.take(Tick(0))).count();
+        assert_eq!(u64::try_from(burst), Ok(EVENTS_BURST));
+        let second = (1..=1000).filter(|ms| bucket.take(Tick(*ms))).count();
+        assert_eq!(u64::try_from(second), Ok(EVENTS_PER_SECOND));
+    }
+}

@@ -1,0 +1,135 @@
+//! Leadership and epoch fencing: the ledger makes decisions only while it is the leader and has
+//! observed no later term.
+//!
+//! A follower applies events, so that its state is current when it becomes the leader, and drops
+//! finished requests. A status with a higher epoch, or with the same epoch and a different leader,
+//! means that this process may have been deposed. The ledger then stays idle until its caller has
+//! read the Lease, confirmed that this process is still the leader, and supplied a higher epoch.
+//!
+//! These rules are not what prevents a slot from being granted twice. They prevent a deposed leader
+//! from undoing its successor's work.
+
+use super::Ledger;
+use crate::data::bounds::EPOCH_AHEAD_MAX;
+use crate::data::{Epoch, LimitKey, LimitState, Name, Uid};
+
+/// This process's leadership term, and the terms observed from other leaders.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Leadership {
+    /// The current epoch, or `None` for a follower.
+    epoch: Option<Epoch>,
+    /// The lowest epoch that may overwrite every status observed so far.
+    needed: Epoch,
+}
+
+impl Default for Leadership {
+    fn default() -> Self {
+        Self {
+            epoch: None,
+            needed: Epoch(1),
+        }
+    }
+}
+
+impl Leadership {
+    /// Returns the lowest epoch that no leader can have reached.
+    pub(super) fn horizon(&self) -> Epoch {
+        let known = self.needed.max(self.epoch.unwrap_or_default());
+        Epoch(known.0.saturating_add(EPOCH_AHEAD_MAX)).min(Epoch::MAX)
+    }
+
+    /// Records the epoch of a status. The caller must have checked that it is plausible.
+    fn observe(&mut self, status: &LimitState, process: &Name) {
+        let (epoch, leader) = (status.epoch, status.leader.as_ref());
+        let ours = epoch == Epoch(0) || leader == Some(process);
+        let needed = Epoch(epoch.0.saturating_add(u64::from(!ours)));
+        self.needed = self.needed.max(needed);
+    }
+}
+
+impl Ledger {
+    /// Returns the epoch of the current leadership term, or `None` for a follower.
+    pub fn epoch(&self) -> Option<Epoch> {
+        self.leadership.epoch
+    }
+
+    /// Returns the lowest epoch in which this process may overwrite every status it has observed.
+    pub fn epoch_needed(&self) -> Epoch {
+        self.leadership.needed
+    }
+
+    /// Returns `true` if this process was made leader and has observed no evidence of a later
+    /// leader.
+    pub fn leads(&self) -> bool {
+        self.leadership.epoch >= Some(self.leadership.needed)
+    }
+
+    /// Starts a leadership term, or raises the epoch of the current one.
+    pub(super) fn become_leader(&mut self, epoch: Epoch) {
+        if self.leadership.epoch >= Some(epoch) {
+            return;
+        }
+        // Another controller may have been the leader in the meantime.
+        self.recounts.invalidate_list();
+        let is_new_term = self.leadership.epoch.is_none();
+        self.leadership.epoch = Some(epoch);
+        self.recheck_epochs();
+        if !is_new_term {
+            return;
+        }
+        self.context
+            .replacement_credits
+            .on_term_start(self.context.now);
+        self.work_queue.clear_timers();
+        let all: Vec<Uid> = self.requests.keys().cloned().collect();
+        for uid in &all {
+            if self
+                .requests
+                .get(uid)
+                .is_some_and(|it| !it.view().is_gate_open())
+            {
+                self.schedule_wait_event(uid);
+            }
+        }
+        self.emit_quarantines();
+        self.work_queue.requests(all);
+        for key in self.context.limits.keys() {
+            self.work_queue.limit(key);
+        }
+    }
+
+    /// Records the epoch in a limit's status, unless it is implausible.
+    pub(super) fn observe_epoch(&mut self, key: &LimitKey) {
+        let limit = self.context.limits.get(key);
+        let plausible = limit.filter(|limit| !limit.is_epoch_implausible());
+        if let Some(status) = plausible.and_then(|limit| limit.status()) {
+            self.leadership.observe(status, &self.options.process);
+        }
+    }
+
+    /// Rechecks implausible epochs, since raising our own epoch also raises the horizon.
+    fn recheck_epochs(&mut self) {
+        let all = self.context.limits.iter();
+        let implausible = all.filter(|(_, limit)| limit.is_epoch_implausible());
+        let implausible: Vec<LimitKey> = implausible.map(|(key, _)| key.clone()).collect();
+        for key in implausible {
+            let horizon = self.leadership.horizon();
+            if let Some(limit) = self.context.limits.get_mut(&key) {
+                limit.validate_epoch(horizon);
+            }
+            self.observe_epoch(&key);
+            self.work_queue.limit(&key);
+            self.enqueue_requests_of(&key);
+        }
+    }
+
+    /// Drains the work queue as a follower, only dropping finished requests that no status names.
+    /// This bounds a follower's memory by the objects that exist.
+    pub(super) fn drain_as_follower(&mut self) {
+        for uid in self.work_queue.drop_all() {
+            if self.requests.get(&uid).is_some_and(|it| it.can_forget()) {
+                self.forget(&uid);
+            }
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! The [`Ledger`] state machine: handles commands, runs the work queue and returns effects.
+//!
+//! Data flows in one direction. A command enqueues the affected limits and requests, and the ledger
+//! then reconciles each of them in its current state. A request returns actions, the actions change
+//! limits, and a limit returns its next status.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `work_queue`, `timers` | the objects to reconcile, now or at a deadline |
+//! | `limit_updates`, `request_updates` | handle watch events and responses |
+//! | `actions` | applies the actions that requests return |
+//! | `status_writes` | polls a limit for its next status |
+//! | `recount` | counts the running holders of a new limit before it grants |
+//! | `recall` | asks clients to release pooled slots that other requests are waiting for |
+//! | `family` | decides which workers of a family have a limit |
+//! | `only_latest` | finds waiting requests that a newer request supersedes |
+//! | `leadership` | tracks whether this process may make decisions |
+//! | `memory_quota` | bounds the memory used by requests |
+//! | `event_recorder` | emits and rate-limits Kubernetes events |
+//! | `write_pacing` | bounds the rate of status writes |
+//! | `loop_guard` | suspends an object that is stuck in a reconcile loop |
+//! | `queries`, `audit` | read-only queries and consistency checks |
+
+mod actions;
+pub mod audit;
+mod event_recorder;
+mod family;
+mod leadership;
+mod limit_updates;
+mod loop_guard;
+mod memory_quota;
+mod only_latest;
+mod queries;
+mod recall;
+mod recount;
+mod request_updates;
+mod status_writes;
+mod timers;
+mod work_queue;
+mod write_pacing;
+
+#[cfg(test)]
+#[allow(clippy::disallowed_macros, clippy::disallowed_methods)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use queries::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
+
+use crate::data::{Command, Effect, LimitKey, Micros, Name, Now, Options, Span, Stats, Tick, Uid};
+use crate::limit::Limits;
+use crate::queue::{
+    Context, OnlyLatestIndex, Pass, PassOutcome, PooledClaims, Queues, ReplacementCredits,
+};
+use crate::request::{Actions, Request};
+use event_recorder::EventRecorder;
+use leadership::Leadership;
+use loop_guard::{LoopGuard, ReconcileKey};
+use memory_quota::MemoryQuota;
+use recount::Recounts;
+use request_updates::RequestReads;
+use timers::Timer;
+use work_queue::WorkQueue;
+use write_pacing::WritePacer;
+
+/// The state machine that decides which requests get slots. See the [crate documentation](crate)
+/// for how to drive it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ledger {
+    options: Options,
+    /// Whether this process is the leader, and in which epoch.
+    leadership: Leadership,
+    /// The limits, queues and time on which requests base their decisions.
+    pub(crate) context: Context,
+    /// All tracked requests, including holders known only through a lease. Boxed, because a
+    /// `BTreeMap` moves its values.
+    pub(crate) requests: BTreeMap<Uid, Box<Request>>,
+    /// Limits and requests to reconcile, and effects for the caller.
+    pub(crate) work_queue: WorkQueue,
+    loop_guard: LoopGuard,
+    /// Live reads of requests.
+    reads: RequestReads,
+    recounts: Recounts,
+    /// The memory used by the requests of each namespace.
+    memory_quota: MemoryQuota,
+    event_recorder: EventRecorder,
+    write_pacer: WritePacer,
+    /// Admission policies that are not in force, if known.
+    guards_missing: Option<Arc<str>>,
+    /// Features missing from the installed CRDs, if known.
+    crds_lacking: Option<Arc<str>>,
+    /// When each recently checked node was read.
+    nodes_checked: BTreeMap<Name, Tick>,
+    /// The number of status writes so far.
+    writes: u64,
+    stats: Stats,
+    /// Scratch buffer for actions, reused to save allocations.
+    actions: Actions,
+}
+
+impl Ledger {
+    /// Creates an empty ledger, which makes no decisions until it receives [`Command::Lead`].
+    pub fn new(options: Options) -> Self {
+        Self {
+            leadership: Leadership::default(),
+            context: Context {
+                now: Now::default(),
+                latest: Micros::default(),
+                limits: Limits::default(),
+                queues: Queues::default(),
+                pooled: PooledClaims::default(),
+                replacement_credits: ReplacementCredits::default(),
+                only_latest: OnlyLatestIndex::default(),
+                namespaces: BTreeMap::new(),
+                claims: options.claims,
+            },
+            options,
+            requests: BTreeMap::new(),
+            work_queue: WorkQueue::default(),
+            loop_guard: LoopGuard::default(),
+            reads: RequestReads::default(),
+            recounts: Recounts::default(),
+            memory_quota: MemoryQuota::default(),
+            event_recorder: EventRecorder::default(),
+            write_pacer: WritePacer::default(),
+            guards_missing: None,
+            crds_lacking: None,
+            nodes_checked: BTreeMap::new(),
+            writes: 0,
+            stats: Stats::default(),
+            actions: Actions::new(),
+        }
+    }
+
+    /// Handles an event. If `now.tick` is earlier than in a previous call, the previous tick is
+    /// used.
+    pub fn handle(&mut self, now: Now, command: Command) {
+        self.advance(now);
+        match command {
+            Command::LimitSeen(object) => self.on_limit_event(*object),
+            Command::LimitDeleted(object) => self.on_limit_deleted(&object),
+            Command::LimitsListed {
+                kind,
+                scope,
+                objects,
+            } => self.on_limits_listed(kind, scope.as_ref(), objects),
+            Command::LimitRead { limit, found } => self.on_limit_read(&limit, found),
+            Command::StatusWritten {
+                limit,
+                batch,
+                outcome,
+            } => self.on_status_written(&limit, &batch, outcome),
+            Command::ChildWritten { limit, outcome } => self.on_worker_written(&limit, outcome),
+            Command::RequestSeen(view) => self.observe_request(view),
+            Command::RequestRelisted(view) => self.on_request_relisted(view),
+            Command::RequestVanished(view) => self.on_request_vanished(view),
+            Command::RequestsRelisted {
+                kind,
+                scope,
+                present,
+            } => self.on_relist_complete(kind, scope.as_ref(), &present),
+            Command::RequestRead { uid, found } => self.on_request_read(&uid, found),
+            Command::RequestPatched {
+                uid,
+                patch,
+                outcome,
+            } => self.on_request_patched(&uid, patch, outcome),
+            Command::ClaimDeleted { uid, outcome } => self.on_claim_deleted(&uid, &outcome),
+            Command::HolderPodRead { uid, found } => self.on_holder_pod_read(&uid, &found),
+            Command::JobPodsRead { job, running } => self.on_job_pods_read(&job, running),
+            Command::NodeRead {
+                node,
+                out_of_service,
+            } => self.on_node_read(&node, out_of_service),
+            Command::RequestsListed { ticket, listed } => self.on_requests_listed(ticket, listed),
+            Command::NamespaceSeen { name, labels } => self.on_namespace_event(&name, labels),
+            Command::GuardsSeen { missing } => self.on_guards_checked(missing),
+            Command::CrdsSeen { lacking } => self.on_crds_checked(lacking),
+            Command::Lead { epoch } => self.become_leader(epoch),
+            Command::Tick => {}
+        }
+        self.fire_timers();
+    }
+
+    /// Returns the next effect for the caller to execute, or `None` if there is nothing to do until
+    /// the next event or deadline.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        if self.epoch().is_none() {
+            self.drain_as_follower();
+        }
+        if !self.leads() {
+            return None;
+        }
+        loop {
+            if let Some(effect) = self.work_queue.next_effect() {
+                return Some(effect);
+            }
+            if let Some(uid) = self.work_queue.next_request() {
+                if self.may_reconcile(|| ReconcileKey::Request(uid.clone())) {
+                    self.reconcile(&uid);
+                }
+            } else if let Some(mut limits) = self.work_queue.next_passes() {
+                limits.retain(|key| self.may_reconcile(|| ReconcileKey::Limit(key.clone())));
+                self.grant(&limits);
+            } else if let Some(key) = self.work_queue.next_limit() {
+                if self.may_reconcile(|| ReconcileKey::Limit(key.clone())) {
+                    self.reconcile_limit(&key);
+                }
+            } else if !self.start_reads() && !self.start_listing() {
+                self.loop_guard.end_pass();
+                return None;
+            }
+        }
+    }
+
+    /// Returns when to call [`handle`](Self::handle) again if no event arrives first.
+    pub fn poll_deadline(&self) -> Option<Tick> {
+        self.epoch().and_then(|_| self.work_queue.next_wake())
+    }
+
+    /// Returns the cumulative counters. The sample lists are drained, so each entry is returned
+    /// once.
+    pub fn take_stats(&mut self) -> Stats {
+        let stats = self.stats.clone();
+        self.stats.waits.clear();
+        self.stats.holds.clear();
+        self.stats.endless.clear();
+        stats
+    }
+
+    fn advance(&mut self, now: Now) {
+        let context = &mut self.context;
+        context.now.tick = context.now.tick.max(now.tick);
+        context.now.server = now.server;
+        context.latest = context.latest.max(now.server);
+    }
+
+    fn fire_timers(&mut self) {
+        let is_follower = self.epoch().is_none();
+        while let Some(timer) = self.work_queue.pop_due(self.context.now.tick) {
+            if is_follower {
+                // A follower drops its timers. They are set again when it becomes the leader.
+                continue;
+            }
+            match timer {
+                Timer::Request(uid) => self.work_queue.request(&uid),
+                Timer::Limit(key) => self.work_queue.write(&key),
+                Timer::Level(key) => self.work_queue.pass(&key),
+                Timer::WaitEvent(uid) => self.emit_wait_event(&uid),
+                Timer::Summary => self.emit_summaries(),
+                Timer::Listing => {}
+            }
+        }
+    }
+
+    /// Reconciles a request: resolves the limits it names, then decides its next step.
+    fn reconcile(&mut self, uid: &Uid) {
+        self.update_queue_state(uid);
+        self.with_request(uid, Request::reconcile);
+        self.update_only_latest(uid);
+        self.update_pooled(uid);
+    }
+
+    /// Calls `decide` on a request and applies the resulting actions.
+    fn with_request(
+        &mut self,
+        uid: &Uid,
+        decide: impl FnOnce(&mut Request, &Context, &mut Actions),
+    ) {
+        let mut actions = std::mem::take(&mut self.actions);
+        if let Some(request) = self.requests.get_mut(uid) {
+            decide(request, &self.context, &mut actions);
+        }
+        for action in actions.drain(..) {
+            self.apply_action(uid, action);
+        }
+        self.actions = actions;
+    }
+
+    /// Starts every possible grant among the requests that a change in `limits` can affect.
+    fn grant(&mut self, limits: &BTreeSet<LimitKey>) {
+        let affected = self.context.queues.connected(limits);
+        let mut pass = Pass::new(&affected, &self.context);
+        let mut blocked = Vec::new();
+        while let Some(outcome) = pass.next(&self.context) {
+            match outcome {
+                PassOutcome::Grantable(uid, shape) => {
+                    if self.may_reconcile(|| ReconcileKey::Request(uid.clone())) {
+                        self.with_request(&uid, |request, context, actions| {
+                            request.acquire(shape, context, actions);
+                        });
+                    }
+                }
+                PassOutcome::TooManyCopies(uid) => {
+                    if let Some(request) = self.requests.get_mut(&uid) {
+                        request.fall_back_to_one_copy();
+                        self.work_queue.request(&uid);
+                    }
+                }
+                PassOutcome::Blocked(head) => {
+                    let Some(request) = self.requests.get_mut(&head.uid) else {
+                        continue;
+                    };
+                    if request.mark_tried() {
+                        let soon = self.context.now.tick.after(Span(1));
+                        self.work_queue.wake(soon, Timer::Request(head.uid.clone()));
+                    }
+                    self.context.queues.set_pinned(head.shape, head.is_pinned);
+                    blocked.push(head);
+                }
+            }
+        }
+        self.recall(limits, &blocked);
+        for (key, at) in pass.wakeups() {
+            self.work_queue.wake(at, Timer::Level(key));
+        }
+        // A waiting request is counted in the status of only the limit that blocks it, which may
+        // have changed.
+        for id in affected {
+            let limit = self.context.blocking_limit(id);
+            for key in self.context.queues.set_blocked_on(id, limit) {
+                self.work_queue.write(&key);
+            }
+        }
+    }
+
+    /// Enqueues all requests that name a limit.
+    fn enqueue_requests_of(&mut self, key: &LimitKey) {
+        if let Some(limit) = self.context.limits.get(key) {
+            self.work_queue.requests(limit.named_by().iter().cloned());
+        }
+    }
+}

@@ -1,0 +1,384 @@
+//! Read-only queries: which limits exist, which requests are waiting, in what order, and why.
+//!
+//! The CLI loads the objects it has read into a ledger and queries it. It therefore reports the
+//! same order and causes as the controller, without duplicating any rules. Tested through the CLI
+//! (`src/cli/query`).
+
+mod results;
+
+use std::collections::BTreeMap;
+
+use super::Ledger;
+use crate::data::{
+    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, RequestPatch, Uid, Units,
+};
+use crate::messages::{Cause, Reason, RequestPhase, RequestStatus};
+use crate::queue::{QueueState, ShapeId, SortKey};
+use crate::request::{PhaseKind, Request, Uncounted};
+pub use results::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
+
+impl Ledger {
+    /// Returns a summary of every existing limit and lock, in key order.
+    pub fn limits(&self) -> impl Iterator<Item = LimitSummary> + '_ {
+        let is_reused = move |uid: &Uid| {
+            let request = self.requests.get(uid);
+            request.is_none_or(|request| request.view().reuse().is_some())
+        };
+        let all = self.context.limits.iter();
+        let existing = all.filter(|(_, limit)| limit.exists());
+        existing.map(move |(key, limit)| {
+            let status = limit.status();
+            LimitSummary {
+                key: key.clone(),
+                capacity: limit.capacity(),
+                per_worker: limit.spec().is_some_and(|spec| spec.family.is_some()),
+                in_use: limit.in_use(self.context.now.tick),
+                outside: limit.outside(),
+                kept: status.map_or(0, |status| status.pooled(is_reused)),
+                oldest_grant: status.and_then(|it| it.entries().map(|it| it.granted_at).min()),
+                waiting: self.context.queues.waiting(key),
+                fenced: status.is_some_and(|status| status.fenced),
+                quarantined: limit.quarantine().is_some(),
+            }
+        })
+    }
+
+    /// Returns every waiting request with its cause, including requests blocked only by those ahead
+    /// of them.
+    fn causes(&self) -> impl Iterator<Item = (&Request, Cause)> {
+        // Cache causes by shape: requests of one shape share a cause, and there are far fewer
+        // shapes than requests.
+        let mut by_shape: BTreeMap<ShapeId, Option<Cause>> = BTreeMap::new();
+        self.requests.values().filter_map(move |request| {
+            let cause = match request.queue_state() {
+                QueueState::NotWaiting | QueueState::Granting(_) => return None,
+                QueueState::Unresolvable(cause) | QueueState::Ineligible(_, cause) => cause.clone(),
+                QueueState::Queued(id, _) => {
+                    let cause = by_shape.entry(*id);
+                    let cause = cause.or_insert_with(|| self.context.queue_cause(*id));
+                    cause.clone()?
+                }
+            };
+            Some((&**request, cause))
+        })
+    }
+
+    /// Returns the number of waiting requests per [`Cause::reason`].
+    ///
+    /// A request blocked only by those ahead of it counts as waiting for slots.
+    pub fn waiting_by_reason(&self) -> BTreeMap<&'static str, usize> {
+        let mut reasons = BTreeMap::new();
+        for (_, cause) in self.causes() {
+            let is_next = matches!(cause, Cause::Reserved(_));
+            let reason = if is_next {
+                Reason::WaitingForSlots.as_str()
+            } else {
+                cause.reason()
+            };
+            let count: &mut usize = reasons.entry(reason).or_default();
+            *count = count.saturating_add(1);
+        }
+        reasons
+    }
+
+    /// Returns the requests that cannot start until a user or operator acts, grouped by namespace
+    /// and cause.
+    pub fn troubles(&self) -> Vec<BlockedRequests> {
+        let mut troubles: BTreeMap<(&Name, &'static str, Option<LimitKey>), BlockedRequests> =
+            BTreeMap::new();
+        for (request, cause) in self.causes().filter(|(_, cause)| cause.needs_attention()) {
+            let (view, reason) = (request.view(), cause.reason());
+            let limit = cause.limit().cloned();
+            let group = troubles.entry((&view.namespace, reason, limit.clone()));
+            let group = group.or_insert_with(|| BlockedRequests::of(view, reason, limit));
+            group.add(view);
+        }
+        troubles.into_values().collect()
+    }
+
+    /// The previous name of [`Ledger::troubles`].
+    #[deprecated(note = "renamed to `troubles`")]
+    pub fn stuck(&self) -> Vec<BlockedRequests> {
+        self.troubles()
+    }
+
+    /// Returns a summary of the requests blocked by each limit or lock.
+    ///
+    /// A queued request counts only for the limit in its cause, not for others that it names.
+    /// Requests that are not queued are excluded.
+    pub fn waits(&self) -> BTreeMap<LimitKey, Wait> {
+        let mut waits: BTreeMap<LimitKey, Wait> = BTreeMap::new();
+        for (id, shape, requests, since) in self.context.queues.all() {
+            let cause = self.context.queue_cause(id);
+            let Some(key) = cause.as_ref().and_then(Cause::limit) else {
+                continue;
+            };
+            let is_capacity = matches!(cause, Some(Cause::NoRoom(_) | Cause::Reserved(_)));
+            let each = match shape.demand.get(key).filter(|_| is_capacity) {
+                Some(amount @ (Amount::Slots(_) | Amount::Rate(_))) => amount.units(),
+                Some(Amount::Shared | Amount::Exclusive) | None => 0,
+            };
+            let slots = each.saturating_mul(Units::try_from(requests).unwrap_or(Units::MAX));
+            let wait = waits.entry(key.clone()).or_insert(Wait {
+                requests: 0,
+                since,
+                slots: 0,
+            });
+            wait.requests = wait.requests.saturating_add(requests);
+            wait.since = wait.since.min(since);
+            wait.slots = wait.slots.saturating_add(slots);
+        }
+        waits
+    }
+
+    /// Returns the usage per namespace of each limit or lock that admits several namespaces: slots
+    /// for a limit, holders for a lock.
+    pub fn held_by_namespace(&self) -> BTreeMap<LimitKey, BTreeMap<Name, Units>> {
+        let all = self.context.limits.iter();
+        let shared = all.filter(|(_, limit)| {
+            let spec = limit.spec().filter(|_| limit.exists());
+            spec.is_some_and(|spec| spec.admits != Admits::Same)
+        });
+        let held = shared.map(|(key, limit)| {
+            let mut by_namespace: BTreeMap<Name, Units> = BTreeMap::new();
+            for lease in limit.status().into_iter().flat_map(LimitState::entries) {
+                let units = match lease.amount {
+                    Amount::Slots(_) | Amount::Rate(_) => lease.amount.units(),
+                    Amount::Shared | Amount::Exclusive => 1,
+                };
+                let sum = by_namespace.entry(lease.namespace.clone()).or_default();
+                *sum = sum.saturating_add(units);
+            }
+            (key.clone(), by_namespace)
+        });
+        held.collect()
+    }
+
+    /// Returns `true` if one of the release's admission policies is known to be missing, so pods
+    /// may start without slots.
+    pub fn is_unguarded(&self) -> bool {
+        let missing = self.guards_missing.as_deref();
+        missing.is_some_and(|missing| !missing.is_empty())
+    }
+
+    /// Returns the state of a request, or `None` if it is not tracked.
+    pub fn request_state(&self, uid: &Uid) -> Option<RequestState> {
+        let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
+        Some(self.state_of(request))
+    }
+
+    fn state_of(&self, request: &Request) -> RequestState {
+        match request.phase_kind() {
+            PhaseKind::Waiting => {
+                RequestState::Waiting(self.context.wait_cause(request.queue_state()))
+            }
+            PhaseKind::Granting => RequestState::Granting,
+            PhaseKind::Aborting => RequestState::Aborting,
+            PhaseKind::Held => RequestState::Held,
+        }
+    }
+
+    /// Returns the number of tracked requests, including holders known only through a lease.
+    pub fn requests_len(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Returns the requests waiting for a limit or one of its worker limits.
+    ///
+    /// Queued requests come first, in grant order, followed by the others.
+    pub fn waiters(&self, key: &LimitKey) -> Vec<Waiter> {
+        let Some(limit) = self.context.limits.get(key) else {
+            return Vec::new();
+        };
+        let workers = self.context.limits.workers(key).map(|(key, _)| key);
+        let sort_keys = std::iter::once(key).chain(workers);
+        let sort_keys = sort_keys.flat_map(|key| self.context.in_grant_order(key));
+        let sort_keys: BTreeMap<Uid, SortKey> =
+            sort_keys.map(|it| (it.0.uid().clone(), it.0)).collect();
+        // A request that is being granted has left its queue, so it is sorted by rank alone.
+        let sort_key = |request: &Request| {
+            let sort_key = sort_keys.get(&request.view().uid).cloned();
+            sort_key.unwrap_or_else(|| SortKey::unqueued(request.rank()))
+        };
+        let named_by = limit.named_by().iter();
+        let mut waiting: Vec<(bool, SortKey, &Request)> = named_by
+            .filter_map(|uid| self.requests.get(uid))
+            .filter(|it| !it.view().is_gate_open() && it.termination() == End::Live)
+            .map(|it| (!self.in_queue(it), sort_key(it), &**it))
+            .collect();
+        waiting.sort_by(|left, right| (left.0, &left.1).cmp(&(right.0, &right.1)));
+        let mut counted: BTreeMap<LimitKey, usize> = BTreeMap::new();
+        let waiters = waiting.into_iter().map(|(is_unqueued, _, request)| {
+            let (served_by, amount) = self.resolve_mention(request, key);
+            let position = (!is_unqueued).then(|| {
+                let count = counted.entry(served_by.clone()).or_default();
+                *count = count.saturating_add(1);
+                *count
+            });
+            let view = request.view();
+            Waiter {
+                kind: view.kind(),
+                uid: view.uid.clone(),
+                namespace: view.namespace.clone(),
+                name: view.name.clone(),
+                priority: view.priority,
+                arrival: view.arrival,
+                limit: served_by,
+                amount,
+                position,
+                state: self.state_of(request),
+            }
+        });
+        waiters.collect()
+    }
+
+    /// Returns the amount that a request takes from each limit and lock, as far as it is resolved.
+    pub fn demand(&self, uid: &Uid) -> Vec<(LimitKey, Amount)> {
+        let request = self.requests.get(uid);
+        request.map_or_else(Vec::new, |request| self.demand_of(request))
+    }
+
+    fn demand_of(&self, request: &Request) -> Vec<(LimitKey, Amount)> {
+        let shape = request.queue_state().shape();
+        let shape = shape.and_then(|id| self.context.queues.shape(id));
+        let demand = shape.into_iter().flat_map(|shape| &shape.demand);
+        demand.map(|(key, amount)| (key.clone(), *amount)).collect()
+    }
+
+    /// Returns the arrival time of a request.
+    pub fn arrival(&self, uid: &Uid) -> Option<Micros> {
+        self.requests.get(uid).map(|it| it.view().arrival)
+    }
+
+    /// Returns the limits and locks that a request names, before resolution.
+    pub fn names(&self, uid: &Uid) -> Vec<LimitKey> {
+        let ask = self.requests.get(uid).map(|request| &request.view().ask);
+        let Some(Ask::Wants(wants)) = ask else {
+            return Vec::new();
+        };
+        wants.mentions.iter().map(|it| it.limit.clone()).collect()
+    }
+
+    /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
+    /// claim statuses report the same text.
+    ///
+    /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
+    /// includes the queue position only if it does.
+    pub fn told(&self, uid: &Uid, knows_all: impl Fn(&LimitKey) -> bool) -> Option<RequestStatus> {
+        let request = self.requests.get(uid).filter(|it| !it.is_unresolved())?;
+        Some(match self.state_of(request) {
+            RequestState::Waiting(cause) => {
+                let cause = cause.unwrap_or(Cause::Unsettled);
+                let (state, namespace) = (request.queue_state(), &request.view().namespace);
+                let knows_all = cause.limit().is_none_or(knows_all);
+                let reserver = self.reserver(request, &cause).filter(|_| knows_all);
+                let message = self
+                    .context
+                    .explain_among(state, namespace, &cause, knows_all, reserver);
+                RequestStatus::waiting(&cause, message)
+            }
+            RequestState::Granting => RequestStatus::in_phase(
+                RequestPhase::Granting,
+                "slots are available and are being granted",
+            ),
+            RequestState::Aborting => RequestStatus::in_phase(
+                RequestPhase::Aborting,
+                "the previous grant is being cancelled",
+            ),
+            RequestState::Held => {
+                RequestStatus::in_phase(RequestPhase::Held, "the requested slots have been granted")
+            }
+        })
+    }
+
+    /// Returns the current number of requests ahead of a queued request, in the queue of the limit
+    /// that blocks it.
+    pub fn ahead(&self, uid: &Uid) -> Option<u32> {
+        let request = self.requests.get(uid)?;
+        let (state, namespace) = (request.queue_state(), &request.view().namespace);
+        let cause = self.context.wait_cause(state)?;
+        self.context.explain(state, namespace, &cause).ahead
+    }
+
+    /// Returns the value of `status.ahead` for a patch that this ledger has just emitted: the
+    /// number of requests ahead of the claim when the patch's message was formatted.
+    pub fn ahead_for(&self, patch: &RequestPatch) -> Option<u32> {
+        self.requests.get(&patch.uid)?.reported_ahead()
+    }
+
+    /// Describes the request whose reservation blocks this one. Requests in other namespaces are
+    /// not named.
+    pub(super) fn reserver(&self, request: &Request, cause: &Cause) -> Option<String> {
+        let Cause::Reserved(key) = cause else {
+            return None;
+        };
+        let (sort_key, shape) = self.context.in_grant_order(key).next()?;
+        let first = self.requests.get(sort_key.uid())?.view();
+        if first.uid == request.view().uid {
+            return None;
+        }
+        if first.namespace != request.view().namespace {
+            return Some("a request in another namespace".to_owned());
+        }
+        let (kind, name) = (first.kind().word(), &first.name);
+        Some(match shape.demand.get(key) {
+            Some(Amount::Slots(slots) | Amount::Rate(slots)) => {
+                format!("{kind} {name}, which requested {slots}")
+            }
+            Some(Amount::Shared | Amount::Exclusive) | None => {
+                format!("{kind} {name}")
+            }
+        })
+    }
+
+    /// Returns `true` if a limit or lock admits requests from this namespace.
+    pub fn serves(&self, limit: &LimitKey, namespace: &Name) -> bool {
+        self.context.serves(limit, namespace)
+    }
+
+    /// Returns `true` if a missing limit or lock is probably a reference to an existing one with
+    /// the wrong name, kind or namespace.
+    pub fn is_mistaken(&self, missing: &LimitKey, namespace: &Name) -> bool {
+        self.context.suggestion(missing, namespace).is_some()
+    }
+
+    /// Returns where a running holder that no limit lists will be counted. Such a holder bypassed
+    /// admission or had its gate removed manually.
+    pub fn uncounted(&self, uid: &Uid) -> Option<Uncounted> {
+        let request = self.requests.get(uid)?;
+        Some(request.uncounted(&self.context))
+    }
+
+    /// Returns `true` if the request has a queue position, and can be granted as soon as capacity
+    /// is available.
+    fn in_queue(&self, request: &Request) -> bool {
+        match request.queue_state() {
+            QueueState::Queued(id, _) => {
+                let shape = self.context.queues.shape(*id);
+                shape.is_some_and(|shape| !self.context.never_fits(shape))
+            }
+            QueueState::Granting(_) => true,
+            QueueState::NotWaiting | QueueState::Unresolvable(_) | QueueState::Ineligible(..) => {
+                false
+            }
+        }
+    }
+
+    /// Returns the limit that a request's mention of `named` resolves to, and the amount.
+    fn resolve_mention(&self, request: &Request, named: &LimitKey) -> (LimitKey, Option<Amount>) {
+        let resolved = self.demand_of(request).into_iter().find(|(key, _)| {
+            key == named || key.parent().is_some_and(|(family, _)| family == *named)
+        });
+        if let Some((key, amount)) = resolved {
+            return (key, Some(amount));
+        }
+        let Ask::Wants(wants) = &request.view().ask else {
+            return (named.clone(), None);
+        };
+        let amounts = wants.mentions.iter().filter(|it| it.limit == *named);
+        let amount = amounts
+            .map(|it| it.amount)
+            .reduce(|sum, more| sum.merge(more).unwrap_or(sum));
+        (named.clone(), amount)
+    }
+}

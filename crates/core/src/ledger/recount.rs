@@ -1,0 +1,370 @@
+//! The recount of a new limit (docs/internals/design.md, section 5.4).
+//!
+//! A new limit grants nothing until every running holder is counted, and every grant that started
+//! under the previous incarnation has completed or is void.
+//!
+//! | phase | action |
+//! |---|---|
+//! | `Needed` | a status write records the token floor of the new incarnation |
+//! | `ListWanted`, `Listing` | a consistent list, started after that write, reads all pods and claims |
+//! | `Listed` | all listed requests are reconciled |
+//! | `Raising` | the attempt of every waiting request that names the limit is raised |
+//! | `Adopting` | a final status write records all running holders and completes the recount |
+//! | `Done` | the limit grants |
+//!
+//! Raising an attempt voids every in-flight grant based on the previous incarnation, from any
+//! controller and of any age, which no timeout could guarantee. If the watch delivered the deletion
+//! of the previous incarnation, only requests that it may have granted are raised.
+//!
+//! A new limit can reuse the last list if no limit with that name has existed since the list
+//! started. Only grants from before that list can then be in flight, so only the attempts of older
+//! requests are raised. A new worker of a family therefore costs one write, regardless of the
+//! number of pods.
+//!
+//! A recount needs one limit and all requests, so it belongs in neither `limit` nor `request`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Ledger;
+use super::timers::Timer;
+use crate::data::bounds::{
+    CHANGED_LIMITS_MAX, GONE_CLAIMS_MAX, RAISES_PER_SECOND, RECOUNT_LOOK_EVERY,
+    RECOUNT_RAISES_IN_FLIGHT,
+};
+use crate::data::{Ask, Attempt, LimitKey, Name, ParsedRequest, RequestView, Span, Tick, Uid};
+use crate::limit::{Limit, RecountPhase, WritePurpose};
+use crate::request::Request;
+
+mod lists;
+
+/// The state shared by all recounts in progress.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Recounts {
+    /// The ticket of the consistent list in flight.
+    listing: Option<u64>,
+    tickets: u64,
+    list_failures: u32,
+    list_started: Tick,
+    /// The time until which the budget for lists is spent.
+    list_spent: Tick,
+    list_after: Tick,
+    /// Limits waiting for a list.
+    list_wanted: BTreeSet<LimitKey>,
+    /// Limits that have started their list but not finished their recount.
+    counting: BTreeSet<LimitKey>,
+    /// Limits whose next recount is delayed because the last one raised many attempts.
+    throttled_until: BTreeMap<LimitKey, Tick>,
+    /// Requests whose attempts are being raised for a recount, by namespace.
+    raising: BTreeMap<Name, BTreeSet<Uid>>,
+    /// Limits with more attempts to raise than may be in flight, keyed by the namespace that
+    /// reached its bound.
+    blocked: BTreeMap<Name, BTreeSet<LimitKey>>,
+    /// The last list, or `None` if it cannot be reused because events may have been missed since.
+    last_list: Option<CompletedList>,
+    /// Limits that may have granted since the in-flight list started and have since been deleted or
+    /// changed. `None` if events may have been missed.
+    changed: Option<BTreeSet<LimitKey>>,
+    /// Waiting claims that were deleted after the in-flight list started. The list may still
+    /// include them.
+    deleted_claims: BTreeSet<Uid>,
+}
+
+/// A consistent list that has been processed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct CompletedList {
+    at: Tick,
+    /// Limits that may have granted since the list started and have since been deleted or changed.
+    changed: BTreeSet<LimitKey>,
+}
+
+impl Recounts {
+    /// Records that this limit may have granted, and that its name may now refer to a different
+    /// limit.
+    pub(super) fn record_change(&mut self, key: &LimitKey) {
+        let last = self.last_list.as_mut().map(|list| &mut list.changed);
+        let mut is_full = false;
+        for changed in last.into_iter().chain(&mut self.changed) {
+            changed.insert(key.clone());
+            is_full |= changed.len() > CHANGED_LIMITS_MAX;
+        }
+        if is_full {
+            self.invalidate_list();
+        }
+    }
+
+    /// Invalidates the last list because events may have been missed. Every new limit needs a list
+    /// until the next one completes.
+    pub(super) fn invalidate_list(&mut self) {
+        self.last_list = None;
+        self.changed = None;
+        self.deleted_claims.clear();
+    }
+
+    /// Records that the watch delivered the deletion of a waiting claim.
+    pub(super) fn on_waiting_claim_deleted(&mut self, uid: &Uid) {
+        if self.listing.is_some() && self.deleted_claims.len() < GONE_CLAIMS_MAX {
+            self.deleted_claims.insert(uid.clone());
+        }
+    }
+}
+
+/// Whether a new limit can reuse the last list.
+enum ListFreshness {
+    /// The list is reusable. It was processed at this time, and only older requests matter.
+    Reusable(Tick),
+    /// The list may become reusable once the watch delivers the limit, and with it all earlier
+    /// events. Contains the deadline for that.
+    AwaitingWatch(Tick),
+    Stale,
+}
+
+impl Ledger {
+    /// Advances the recount of a limit. Returns the purpose of its next write, or `None` if it must
+    /// not be written yet.
+    pub(super) fn step_recount(&mut self, key: &LimitKey) -> Option<WritePurpose> {
+        let Some(limit) = self.context.limits.get(key) else {
+            return Some(WritePurpose::Plain);
+        };
+        let is_family = limit.spec().is_none_or(|spec| spec.family.is_some());
+        if is_family || limit.is_disabled() || limit.manual_quarantine().is_some() {
+            return Some(WritePurpose::Plain);
+        }
+        let is_raising = match limit.recount() {
+            RecountPhase::Done | RecountPhase::ListWanted => {
+                self.recounts.counting.remove(key);
+                return Some(WritePurpose::Plain);
+            }
+            RecountPhase::Listing(_) => return Some(WritePurpose::Plain),
+            RecountPhase::Needed => match self.list_freshness(key, limit) {
+                ListFreshness::Stale => return Some(WritePurpose::Floor),
+                ListFreshness::AwaitingWatch(until) => {
+                    self.work_queue.wake(until, Timer::Limit(key.clone()));
+                    return None;
+                }
+                ListFreshness::Reusable(listed_at) => {
+                    self.recounts.counting.insert(key.clone());
+                    self.start_raising(key, Some(listed_at));
+                    true
+                }
+            },
+            RecountPhase::Listed => {
+                self.start_raising(key, None);
+                true
+            }
+            RecountPhase::Raising(_) => true,
+            RecountPhase::Adopting => false,
+        };
+        if is_raising && !self.raise_attempts(key) {
+            return Some(WritePurpose::Plain);
+        }
+        Some(self.adopt_all(key))
+    }
+
+    /// Handles the applied write that recorded the token floor of a new limit.
+    pub(super) fn on_floor_written(&mut self, key: &LimitKey) {
+        let limit = self.context.limits.get_mut(key);
+        if let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::Needed) {
+            limit.set_recount(RecountPhase::ListWanted);
+            self.recounts.list_wanted.insert(key.clone());
+        }
+    }
+
+    /// Delays the next recount of a limit to bound the rate of raises.
+    ///
+    /// Each recount may patch every request waiting for the limit, and the limit's owner can
+    /// trigger recounts at will.
+    fn throttle_raises(&mut self, key: &LimitKey, raised: usize) {
+        let raised = u64::try_from(raised).unwrap_or(u64::MAX);
+        let delay = Span::seconds(raised / RAISES_PER_SECOND);
+        if delay > Span(0) {
+            let until = self.context.now.tick.after(delay);
+            self.recounts.throttled_until.insert(key.clone(), until);
+        }
+    }
+
+    /// Determines which attempts to raise.
+    ///
+    /// All listed requests have been reconciled, so the limit's index contains every request that
+    /// names it. `listed_at` is set if the limit reuses an earlier list, in which case only
+    /// requests from before that time matter.
+    fn start_raising(&mut self, key: &LimitKey, listed_at: Option<Tick>) {
+        let waiting = self.attempts_to_raise(key, listed_at);
+        self.throttle_raises(key, waiting.len());
+        if let Some(limit) = self.context.limits.get_mut(key) {
+            limit.set_recount(RecountPhase::Raising(waiting));
+        }
+    }
+
+    /// Returns the requests that name a limit or, for a worker limit, its family.
+    fn named_by(&self, key: &LimitKey) -> impl Iterator<Item = (&Uid, &Request)> {
+        let family = key.parent().map(|(family, _)| family);
+        let keys = [Some(key.clone()), family].into_iter().flatten();
+        let limits = keys.filter_map(|key| self.context.limits.get(&key));
+        let uids: BTreeSet<&Uid> = limits.flat_map(|limit| limit.named_by()).collect();
+        uids.into_iter()
+            .filter_map(|uid| Some((uid, &**self.requests.get(uid)?)))
+    }
+
+    /// Returns the waiting requests, with their attempts, that may have a grant in flight from a
+    /// previous incarnation.
+    fn attempts_to_raise(&self, key: &LimitKey, listed_at: Option<Tick>) -> BTreeMap<Uid, Attempt> {
+        let tombstone = self.context.limits.get(key).and_then(Limit::tombstone);
+        let tombstone = tombstone.filter(|tombstone| tombstone.is_exhaustive);
+        let mut waiting = BTreeMap::new();
+        for (uid, request) in self.named_by(key) {
+            let view = request.view();
+            let (Some(attempt), Ask::Wants(wants)) = (view.attempt, &view.ask) else {
+                continue;
+            };
+            let is_grantable = request.is_waiting()
+                && attempt != Attempt::TimedOut
+                && self.context.serves(key, &view.namespace);
+            if !is_grantable || !names_limit(view, wants, key) {
+                continue;
+            }
+            let is_older = listed_at.is_none_or(|at| request.first_seen() <= at);
+            let maybe_granted = tombstone.is_none_or(|tombstone| {
+                tombstone.holders.get(uid).is_some_and(|it| *it >= attempt)
+            });
+            if wants.ignore_missing || is_older && maybe_granted {
+                waiting.insert(uid.clone(), attempt);
+            }
+        }
+        waiting
+    }
+
+    /// Raises the attempts that block a recount, with bounded concurrency per namespace. Returns
+    /// `true` if the recount can proceed.
+    ///
+    /// An attempt that cannot be raised delays the recount by at most `RECOUNT_PATIENCE`, because
+    /// one tenant's object must not block a limit. The controller keeps retrying, and does not
+    /// grant the request until the raise succeeds.
+    fn raise_attempts(&mut self, key: &LimitKey) -> bool {
+        let limit = self.context.limits.get_mut(key);
+        let recount = limit.map(|limit| limit.set_recount(RecountPhase::Adopting));
+        let Some(RecountPhase::Raising(mut remaining)) = recount else {
+            return true;
+        };
+        // Only requests that are still waiting with the listed attempt need a raise.
+        remaining.retain(|uid, listed| {
+            let request = self.requests.get(uid);
+            request.is_some_and(|it| it.is_waiting() && it.view().attempt == Some(*listed))
+        });
+        let mut must_wait = false;
+        for uid in remaining.keys() {
+            must_wait |= self.wait_for_raise(key, uid);
+        }
+        if must_wait {
+            if let Some(limit) = self.context.limits.get_mut(key) {
+                limit.set_recount(RecountPhase::Raising(remaining));
+            }
+            let next_check = self.context.now.tick.after(RECOUNT_LOOK_EVERY);
+            self.work_queue.wake(next_check, Timer::Limit(key.clone()));
+        }
+        !must_wait
+    }
+
+    /// Starts raising a request's attempt if its namespace's concurrency bound allows it. Returns
+    /// `true` if the recount must wait for the request.
+    fn wait_for_raise(&mut self, key: &LimitKey, uid: &Uid) -> bool {
+        let now = self.context.now.tick;
+        let Some(request) = self.requests.get(uid) else {
+            return false;
+        };
+        if let Some(fails) = request.is_abort_stuck(now) {
+            return !fails;
+        }
+        let namespace = request.view().namespace.clone();
+        let raising = self.recounts.raising.entry(namespace.clone()).or_default();
+        if raising.len() < RECOUNT_RAISES_IN_FLIGHT {
+            raising.insert(uid.clone());
+            self.with_request(uid, Request::stop_for_recount);
+            return true;
+        }
+        let blocked = self.recounts.blocked.entry(namespace).or_default();
+        blocked.insert(key.clone());
+        // If every in-flight raise is failing, there is no point in waiting for the namespace's
+        // other requests.
+        let fails = |other: &Uid| {
+            let request = self.requests.get(other);
+            request.and_then(|it| it.is_abort_stuck(now)) == Some(true)
+        };
+        !raising.iter().all(fails)
+    }
+
+    /// Resumes the recounts of the limits that a request names, once it no longer blocks them.
+    ///
+    /// A recount with many more attempts to raise resumes only when half of the in-flight raises
+    /// have finished, because each step scans all of its attempts.
+    pub(super) fn unblock_recounts(&mut self, uid: &Uid) {
+        let recounts = &mut self.recounts;
+        if recounts.counting.is_empty() && recounts.raising.is_empty() {
+            return;
+        }
+        let Some(request) = self.requests.get(uid) else {
+            return;
+        };
+        let namespace = &request.view().namespace;
+        if let Some(raising) = recounts.raising.get_mut(namespace) {
+            raising.remove(uid);
+            let remaining = raising.len();
+            if raising.is_empty() {
+                recounts.raising.remove(namespace);
+            }
+            let free = RECOUNT_RAISES_IN_FLIGHT.saturating_sub(remaining);
+            if free >= remaining
+                && let Some(blocked) = recounts.blocked.get_mut(namespace)
+            {
+                for key in std::iter::from_fn(|| blocked.pop_first()).take(free) {
+                    self.work_queue.write(&key);
+                }
+                if blocked.is_empty() {
+                    recounts.blocked.remove(namespace);
+                }
+            }
+        }
+        let blocked = recounts.blocked.get(namespace);
+        let is_blocked = |key: &LimitKey| blocked.is_some_and(|keys| keys.contains(key));
+        let named = request.referenced().iter();
+        for key in named.filter(|key| recounts.counting.contains(*key) && !is_blocked(key)) {
+            self.work_queue.write(key);
+        }
+    }
+
+    /// Queues a lease for every running holder that names the limit. Writing these leases completes
+    /// the recount.
+    fn adopt_all(&mut self, key: &LimitKey) -> WritePurpose {
+        let mut running = 0_usize;
+        let mut uncounted = Vec::new();
+        for (uid, request) in self.named_by(key) {
+            let Some(new) = request.running_lease(key, &self.context) else {
+                continue;
+            };
+            running = running.saturating_add(1);
+            let limit = self.context.limits.get(key);
+            if !limit.is_some_and(|it| request.is_counted(it, new.lease.attempt, new.lease.amount))
+            {
+                uncounted.push((uid.clone(), new));
+            }
+        }
+        for (uid, new) in uncounted {
+            self.queue_lease(&uid, key, new);
+        }
+        let limit = self.context.limits.get_mut(key);
+        if limit.is_none_or(|limit| limit.check_too_many_running(running)) {
+            return WritePurpose::Plain;
+        }
+        WritePurpose::CountRunning
+    }
+}
+
+/// Returns `true` if the request names this limit, directly or as a worker of a family.
+fn names_limit(view: &RequestView, wants: &ParsedRequest, key: &LimitKey) -> bool {
+    let family = key.parent();
+    wants.mentions.iter().any(|mention| {
+        mention.limit == *key
+            || family.as_ref().is_some_and(|(parent, worker)| {
+                mention.limit == *parent && view.labels.values().any(|value| value == worker)
+            })
+    })
+}

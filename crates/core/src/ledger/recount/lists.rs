@@ -1,0 +1,135 @@
+//! Consistent lists of all requests, for recounts: scheduling, results and reuse.
+
+use std::collections::BTreeSet;
+
+use super::{CompletedList, ListFreshness};
+use crate::Ledger;
+use crate::data::backoff::back_off_after_timeout;
+use crate::data::bounds::{LIST_BURST, LIST_PAUSE_FACTOR, LIST_PAUSE_MAX, WATCH_PATIENCE};
+use crate::data::{Effect, LimitKey, RequestView, Span};
+use crate::ledger::timers::Timer;
+use crate::limit::{Limit, RecountPhase};
+
+impl Ledger {
+    /// Checks whether a new limit can reuse the last list.
+    ///
+    /// It can if no controller has written to the limit yet and, since that list started, no other
+    /// limit has had this name and its family has let no request through.
+    pub(super) fn list_freshness(&self, key: &LimitKey, limit: &Limit) -> ListFreshness {
+        let Some(CompletedList { at, changed }) = &self.recounts.last_list else {
+            return ListFreshness::Stale;
+        };
+        let family = key.parent().map(|(family, _)| family);
+        let mut keys = [Some(key), family.as_ref()].into_iter().flatten();
+        if limit.was_ever_written() || keys.any(|key| changed.contains(key)) {
+            return ListFreshness::Stale;
+        }
+        let now = self.context.now.tick;
+        match limit.unwatched_since() {
+            None => ListFreshness::Reusable(*at),
+            Some(at) if at.after(WATCH_PATIENCE) > now => {
+                ListFreshness::AwaitingWatch(at.after(WATCH_PATIENCE))
+            }
+            Some(_) => ListFreshness::Stale,
+        }
+    }
+
+    /// Starts one consistent list for all limits waiting for one. Returns `true` if a list was
+    /// started.
+    ///
+    /// A list is valid for a limit only if it started after the limit's token floor was durable.
+    pub(crate) fn start_listing(&mut self) -> bool {
+        let now = self.context.now.tick;
+        if self.recounts.listing.is_some() || self.recounts.list_after > now {
+            return false;
+        }
+        let mut wanted = self.take_relist_needed();
+        let recounts = &mut self.recounts;
+        recounts.throttled_until.retain(|_, until| *until > now);
+        let ticket = recounts.tickets.saturating_add(1);
+        for key in std::mem::take(&mut recounts.list_wanted) {
+            let limit = self.context.limits.get_mut(&key);
+            let Some(limit) = limit.filter(|limit| *limit.recount() == RecountPhase::ListWanted)
+            else {
+                continue;
+            };
+            if let Some(until) = recounts.throttled_until.get(&key) {
+                self.work_queue.wake(*until, Timer::Listing);
+                recounts.list_wanted.insert(key);
+                continue;
+            }
+            limit.set_recount(RecountPhase::Listing(ticket));
+            recounts.counting.insert(key);
+            wanted = true;
+        }
+        if wanted {
+            recounts.tickets = ticket;
+            recounts.listing = Some(ticket);
+            recounts.list_started = now;
+            recounts.changed = Some(BTreeSet::new());
+            self.work_queue.effect(Effect::ListRequests { ticket });
+        }
+        wanted
+    }
+
+    pub(crate) fn on_requests_listed(&mut self, ticket: u64, listed: Option<Vec<RequestView>>) {
+        if self.recounts.listing != Some(ticket) {
+            return;
+        }
+        self.recounts.listing = None;
+        let deleted = std::mem::take(&mut self.recounts.deleted_claims);
+        let limits = &self.context.limits;
+        let is_listed = |limit: &Limit| *limit.recount() == RecountPhase::Listing(ticket);
+        let counting = self.recounts.counting.iter();
+        let keys: Vec<LimitKey> = counting
+            .filter(|key| limits.get(key).is_some_and(is_listed))
+            .cloned()
+            .collect();
+        let Some(listed) = listed else {
+            self.retry_list(keys);
+            return;
+        };
+        self.recounts.list_failures = 0;
+        self.throttle_lists();
+        let at = self.context.now.tick;
+        let changed = self.recounts.changed.take();
+        self.recounts.last_list = changed.map(|changed| CompletedList { at, changed });
+        let still_exists = |view: &RequestView| view.is_gate_open() || !deleted.contains(&view.uid);
+        for view in listed.into_iter().filter(still_exists) {
+            self.on_request_listed(Box::new(view));
+        }
+        for key in keys {
+            if let Some(limit) = self.context.limits.get_mut(&key) {
+                limit.set_recount(RecountPhase::Listed);
+            }
+            self.work_queue.write(&key);
+        }
+    }
+
+    /// Delays the next list so that, in the long run, lists take at most a tenth of the time.
+    /// Limits created during the delay share the next list.
+    fn throttle_lists(&mut self) {
+        let now = self.context.now.tick;
+        let recounts = &mut self.recounts;
+        let elapsed = now.since(recounts.list_started);
+        let delay = Span(elapsed.0.saturating_mul(LIST_PAUSE_FACTOR));
+        recounts.list_spent = recounts.list_spent.max(now).after(delay);
+        let ahead = recounts.list_spent.since(now).minus(LIST_BURST);
+        recounts.list_after = now.after(ahead.min(LIST_PAUSE_MAX));
+        self.work_queue.wake(recounts.list_after, Timer::Listing);
+    }
+
+    fn retry_list(&mut self, keys: Vec<LimitKey>) {
+        let recounts = &mut self.recounts;
+        recounts.list_failures = recounts.list_failures.saturating_add(1);
+        let delay = back_off_after_timeout(recounts.list_failures, "list");
+        recounts.list_after = self.context.now.tick.after(delay);
+        self.work_queue.wake(recounts.list_after, Timer::Listing);
+        for key in keys {
+            if let Some(limit) = self.context.limits.get_mut(&key) {
+                limit.set_recount(RecountPhase::ListWanted);
+                recounts.list_wanted.insert(key);
+            }
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! Handles watch events, live reads and patch responses for pods, claims and Jobs.
+//!
+//! `request/observe.rs` updates the request itself. This module only bounds the number of
+//! concurrent live reads.
+
+use std::collections::BTreeSet;
+
+use super::Ledger;
+use crate::data::bounds::READS_IN_FLIGHT;
+use crate::data::{End, Found, HolderKind, Name, PatchKind, PatchOutcome, RequestView, Uid};
+use crate::queue::QueueState;
+use crate::request::{DeletionEvidence, Request, classify};
+
+/// Pending and in-flight live reads of requests.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct RequestReads {
+    pending: BTreeSet<Uid>,
+    in_flight: usize,
+}
+
+impl RequestReads {
+    pub(super) fn enqueue(&mut self, uid: &Uid) {
+        self.pending.insert(uid.clone());
+    }
+
+    pub(super) fn forget(&mut self, uid: &Uid) {
+        self.pending.remove(uid);
+    }
+}
+
+impl Ledger {
+    /// Starts pending live reads, up to the concurrency bound. Returns `true` if any were started.
+    pub(super) fn start_reads(&mut self) -> bool {
+        let mut started = false;
+        while self.reads.in_flight < READS_IN_FLIGHT {
+            let Some(uid) = self.reads.pending.pop_first() else {
+                break;
+            };
+            let request = self.requests.get_mut(&uid);
+            if let Some(effect) = request.and_then(|request| request.begin_read()) {
+                self.reads.in_flight = self.reads.in_flight.saturating_add(1);
+                self.work_queue.effect(effect);
+                started = true;
+            }
+        }
+        started
+    }
+
+    pub(super) fn observe_request(&mut self, mut view: Box<RequestView>) {
+        let now = self.context.now.tick;
+        let uid = view.uid.clone();
+        let is_waiting = !view.is_gate_open();
+        self.truncate_if_over_quota(&uid, &mut view);
+        if let Some(request) = self.requests.get_mut(&uid) {
+            let was_unresolved = request.is_unresolved();
+            let old_weight = request.weight();
+            if !request.observe(view, now) {
+                return;
+            }
+            let new_weight = request.update_weight();
+            let namespace = &request.view().namespace;
+            self.memory_quota.update(namespace, old_weight, new_weight);
+            if was_unresolved {
+                // From now on the pod or claim, not the lease's linger time, determines when the
+                // holder has terminated.
+                for key in request.held() {
+                    if let Some(limit) = self.context.limits.get_mut(key) {
+                        limit.clear_settling(&uid);
+                    }
+                }
+                self.reads.forget(&uid);
+                if is_waiting {
+                    self.schedule_wait_event(&uid);
+                }
+            }
+            self.work_queue.request(&uid);
+            return;
+        }
+        if is_waiting {
+            if !self.admit_request(&view) {
+                return;
+            }
+            self.schedule_wait_event(&uid);
+        }
+        let request = Box::new(Request::new(view, now));
+        let namespace = &request.view().namespace;
+        self.memory_quota.update(namespace, 0, request.weight());
+        self.requests.insert(uid.clone(), request);
+        self.work_queue.request(&uid);
+    }
+
+    /// Returns `true` if the request's object has been observed, not just its leases.
+    fn is_known(&self, uid: &Uid) -> bool {
+        let request = self.requests.get(uid);
+        request.is_some_and(|request| !request.is_unresolved())
+    }
+
+    /// Handles a request from a watch's relist.
+    pub(super) fn on_request_relisted(&mut self, view: Box<RequestView>) {
+        let now = self.context.now;
+        let uid = view.uid.clone();
+        let request = self.requests.get_mut(&uid);
+        if request.is_some_and(|request| request.is_contradicted_by(&view, now.tick)) {
+            self.with_request(&uid, |request, context, actions| {
+                request.read_soon(context, actions);
+            });
+        }
+        let is_new = !self.is_known(&uid);
+        self.observe_request(view);
+        if is_new && let Some(request) = self.requests.get_mut(&uid) {
+            request.record_prior_wait(now);
+        }
+    }
+
+    /// Handles a request from a recount's consistent list.
+    pub(super) fn on_request_listed(&mut self, view: Box<RequestView>) {
+        let uid = view.uid.clone();
+        let is_new = !self.is_known(&uid);
+        self.observe_request(view);
+        if is_new && let Some(request) = self.requests.get_mut(&uid) {
+            request.on_discovered_by_list(self.context.now.tick);
+        }
+    }
+
+    /// Handles a request that has disappeared from a watch. `view` is its last observed state.
+    pub(super) fn on_request_vanished(&mut self, view: Box<RequestView>) {
+        let (uid, version) = (view.uid.clone(), view.version);
+        let terminated = classify(&view, Some(DeletionEvidence::Watched)) == End::Confirmed;
+        // Claims only: a pod may have merely lost its label and still exist.
+        if view.claim.is_some() && !view.is_gate_open() {
+            self.recounts.on_waiting_claim_deleted(&uid);
+        }
+        if terminated && !self.requests.contains_key(&uid) {
+            return;
+        }
+        self.observe_request(view);
+        if let Some(request) = self.requests.get_mut(&uid) {
+            request.on_left_watch(version, self.context.now.tick);
+            self.work_queue.request(&uid);
+        }
+    }
+
+    /// Handles the end of a relist. `present` contains every request in the list.
+    pub(super) fn on_relist_complete(
+        &mut self,
+        kind: HolderKind,
+        scope: Option<&Name>,
+        present: &BTreeSet<Uid>,
+    ) {
+        for (uid, request) in &mut self.requests {
+            let view = request.view();
+            let in_scope = scope.is_none_or(|scope| view.namespace == *scope);
+            let missing = view.kind() == kind && in_scope && !present.contains(uid);
+            if missing && request.on_missing_from_list(self.context.now.tick) {
+                self.work_queue.request(uid);
+            }
+        }
+    }
+
+    pub(super) fn on_request_read(&mut self, uid: &Uid, found: Found<Box<RequestView>>) {
+        let now = self.context.now.tick;
+        self.reads.in_flight = self.reads.in_flight.saturating_sub(1);
+        let Some(request) = self.requests.get_mut(uid) else {
+            return;
+        };
+        match found {
+            Found::Present(view) if view.uid == *uid => {
+                if request.on_read_found(&view, now) {
+                    self.on_request_restored(view);
+                } else {
+                    let unwatched = request.is_unwatched();
+                    self.observe_request(view.clone());
+                    self.with_request(uid, |request, _, actions| {
+                        request.apply_live_read(view, unwatched, now, actions);
+                    });
+                }
+            }
+            Found::Present(_) | Found::Absent => request.on_read_not_found(),
+            Found::Unknown => request.on_read_failed(now),
+        }
+        self.work_queue.request(uid);
+    }
+
+    /// Replaces the cached request with the result of a live read, after a backup was restored.
+    fn on_request_restored(&mut self, view: Box<RequestView>) {
+        let uid = view.uid.clone();
+        self.recounts.invalidate_list();
+        self.stats.pasts_restored = self.stats.pasts_restored.saturating_add(1);
+        self.with_request(&uid, |request, _, actions| request.cancel_queued(actions));
+        self.set_queue_state_and_enqueue(&uid, QueueState::NotWaiting);
+        self.unblock_recounts(&uid);
+        if let Some(request) = self.requests.get_mut(&uid) {
+            let old_weight = request.weight();
+            request.restore(view, self.context.now.tick);
+            let namespace = &request.view().namespace;
+            self.memory_quota
+                .update(namespace, old_weight, request.weight());
+        }
+        self.schedule_wait_event(&uid);
+    }
+
+    pub(super) fn on_request_patched(
+        &mut self,
+        uid: &Uid,
+        patch: PatchKind,
+        outcome: PatchOutcome,
+    ) {
+        if matches!(patch, PatchKind::OpenGate | PatchKind::RaiseAttempt) {
+            let stats = &mut self.stats;
+            match outcome {
+                PatchOutcome::Refused(_) => {
+                    stats.reveals_refused = stats.reveals_refused.saturating_add(1);
+                }
+                PatchOutcome::Unknown => stats.unknown = stats.unknown.saturating_add(1),
+                PatchOutcome::Applied(_) | PatchOutcome::Gone | PatchOutcome::Busy => {}
+            }
+        }
+        self.with_request(uid, |request, context, actions| {
+            request.on_patch_response(patch, outcome, context, actions);
+        });
+        self.work_queue.request(uid);
+    }
+
+    /// Handles the response to deleting a finished claim.
+    pub(super) fn on_claim_deleted(&mut self, uid: &Uid, outcome: &PatchOutcome) {
+        self.with_request(uid, |request, context, actions| {
+            request.on_delete_response(outcome, context, actions);
+        });
+        self.work_queue.request(uid);
+    }
+
+    /// Handles a read of the pod in a claim's `spec.podRef`.
+    pub(super) fn on_holder_pod_read(&mut self, uid: &Uid, found: &Found<End>) {
+        if let Some(request) = self.requests.get_mut(uid) {
+            request.on_holder_pod_read(found, self.context.now.tick);
+            self.work_queue.request(uid);
+        }
+    }
+
+    /// Handles a list of the pods left behind by a deleted Job.
+    pub(super) fn on_job_pods_read(&mut self, job: &Uid, running: Option<bool>) {
+        if let Some(request) = self.requests.get_mut(job) {
+            request.on_job_pods_read(running, self.context.now.tick);
+            self.work_queue.request(job);
+        }
+    }
+
+    pub(super) fn on_node_read(&mut self, node: &Name, out_of_service: Option<bool>) {
+        if out_of_service != Some(true) {
+            return;
+        }
+        for (uid, request) in &mut self.requests {
+            if request.on_node_out_of_service(node) {
+                self.work_queue.request(uid);
+            }
+        }
+    }
+}

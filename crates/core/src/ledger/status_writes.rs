@@ -1,0 +1,87 @@
+//! Reconciles an enqueued limit, which may need a live read, a recount step or a status write.
+
+use super::Ledger;
+use super::timers::Timer;
+use crate::data::{Effect, LimitKey};
+use crate::limit::WriteContext;
+
+impl Ledger {
+    /// Reconciles a limit, starting a live read, a recount step or a write as needed.
+    pub(super) fn reconcile_limit(&mut self, key: &LimitKey) {
+        let now = self.context.now.tick;
+        let Some(limit) = self.context.limits.get_mut(key) else {
+            return;
+        };
+        if let Some(at) = limit.no_write_before(now) {
+            self.work_queue.wake(at, Timer::Limit(key.clone()));
+            return;
+        }
+        if limit.start_read() {
+            self.work_queue.effect(Effect::ReadLimit(key.clone()));
+        }
+        if !limit.is_free_to_write() {
+            return;
+        }
+        let is_writable = limit.is_writable();
+        self.delete_if_idle(key);
+        if is_writable {
+            self.write(key);
+        } else {
+            self.write_conditions_only(key);
+        }
+        self.reconcile_workers(key);
+    }
+
+    /// Writes the next status of a limit if it differs from the current one.
+    fn write(&mut self, key: &LimitKey) {
+        let Some(purpose) = self.step_recount(key) else {
+            return;
+        };
+        let workers = self.desired_workers(key);
+        let context = WriteContext {
+            now: self.context.now,
+            latest: self.context.latest,
+            process: &self.options.process,
+            epoch: self.epoch().unwrap_or_default(),
+            number: self.writes.saturating_add(1),
+            purpose,
+            waiting: self.context.queues.waiting(key),
+            guards_missing: self.guards_missing.as_ref(),
+            crds_lacking: self.crds_lacking.as_ref(),
+            workers,
+        };
+        let Some(limit) = self.context.limits.get_mut(key) else {
+            return;
+        };
+        let requests = &self.requests;
+        limit.void_unless(|uid| requests.get(uid).is_some_and(|it| !it.is_unresolved()));
+        let next = limit.next_write(&context);
+        if !next.dropped.is_empty() {
+            // Dropping a lease frees its slots, and a forgotten request cannot trigger a queue pass
+            // itself.
+            self.work_queue.pass(key);
+        }
+        self.work_queue.requests(next.dropped);
+        if next.needs_pacing {
+            let paced_at = self.write_pacer.schedule_cosmetic(self.context.now.tick);
+            limit.set_paced_write(paced_at);
+            self.work_queue.wake(paced_at, Timer::Limit(key.clone()));
+        }
+        for at in next.wakes {
+            self.work_queue.wake(at, Timer::Limit(key.clone()));
+        }
+        if let Some(write) = next.write {
+            self.writes = self.writes.saturating_add(1);
+            self.work_queue.effect(Effect::WriteStatus(write));
+        }
+    }
+
+    /// Writes only the conditions of a status that must not be replaced, so that users can see why.
+    fn write_conditions_only(&mut self, key: &LimitKey) {
+        let now = self.context.now.server;
+        let limit = self.context.limits.get_mut(key);
+        if let Some(conditions) = limit.and_then(|limit| limit.conditions_write(now)) {
+            self.work_queue.effect(Effect::DescribeLimit(conditions));
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Tests for fair sharing: the next grant goes to the waiting namespace that holds the fewest
+//! slots.
+
+use std::sync::Arc;
+
+use crate::testing::helpers::{create, is_gate_open, status, submit, terminate, world_of};
+use crate::testing::rng::Dice;
+use crate::testing::server::limit;
+use crate::testing::world::World;
+use crate::testing::{limit_spec, pod};
+use crate::*;
+
+fn fair(slots: u64) -> LimitSpec {
+    LimitSpec {
+        sharing: Sharing::Fair,
+        admits: Admits::All,
+        ..limit_spec(slots)
+    }
+}
+
+fn world(limits: &[(&str, u64)]) -> World {
+    world_of(limits.iter().map(|it| (it.0, fair(it.1))))
+}
+
+fn submit_many(world: &mut World, namespace: &str, count: usize, slots: &str) {
+    for number in 0..count {
+        submit(world, namespace, &format!("{namespace}-{number}"), slots);
+    }
+    world.settle(1);
+}
+
+fn running<'a>(
+    world: &'a World,
+    namespace: &'a str,
+) -> impl DoubleEndedIterator<Item = &'a RequestView> {
+    let runs = move |pod: &&RequestView| {
+        pod.namespace.as_str() == namespace
+            && pod.is_gate_open()
+            && pod.progress.phase == PodPhase::Live
+    };
+    world.server.pods.values().filter(runs)
+}
+
+fn count(world: &World, namespace: &str) -> usize {
+    running(world, namespace).count()
+}
+
+fn terminate_one(world: &mut World, namespace: &str) {
+    let first = running(world, namespace).next();
+    if let Some(uid) = first.map(|pod| pod.uid.clone()) {
+        terminate(world, &uid);
+    }
+    world.settle(1);
+}
+
+fn status_message(world: &World, uid: &str) -> String {
+    let ledger = &world.controllers[0].ledger;
+    ledger.told(&uid.into(), |_| true).unwrap().message
+}
+
+#[test]
+fn a_namespace_that_comes_later_gets_every_free_slot_until_both_hold_the_same() {
+    let mut world = world(&[("gpu", 10)]);
+    submit_many(&mut world, "a", 200, "gpu=1");
+    assert_eq!(count(&world, "a"), 10, "a lone namespace gets all slots");
+    submit_many(&mut world, "b", 10, "gpu=1");
+    for number in 1..=5 {
+        terminate_one(&mut world, "a");
+        assert_eq!(
+            (count(&world, "a"), count(&world, "b")),
+            (10 - number, number)
+        );
+    }
+    for namespace in ["a", "b", "b", "a", "a", "b"] {
+        terminate_one(&mut world, namespace);
+        assert_eq!((count(&world, "a"), count(&world, "b")), (5, 5));
+    }
+}
+
+#[test]
+fn slots_that_are_granted_together_are_shared_fairly_too() {
+    let mut world = world(&[]);
+    submit_many(&mut world, "a", 6, "gpu=1");
+    submit(&mut world, "a", "other-shape", "gpu=2");
+    submit_many(&mut world, "b", 6, "gpu=1");
+    world.server.create_limit(limit("gpu"), fair(6));
+    world.settle(5);
+    assert_eq!((count(&world, "a"), count(&world, "b")), (3, 3));
+}
+
+#[test]
+fn the_queue_is_shown_in_the_order_in_which_slots_are_granted() {
+    let mut world = world(&[("gpu", 4)]);
+    submit_many(&mut world, "a", 7, "gpu=1");
+    submit_many(&mut world, "b", 3, "gpu=1");
+    terminate_one(&mut world, "a");
+    assert_eq!((count(&world, "a"), count(&world, "b")), (3, 1));
+    let waiters = world.controllers[0].ledger.waiters(&limit("gpu"));
+    let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(names, ["b-1", "b-2", "a-4", "a-5", "a-6"]);
+    assert_eq!(
+        status_message(&world, "uid-a-5"),
+        "limit ns/gpu is full; 4 of 4 slots are held, 3 by this namespace; 3 ahead, 2 of them from namespaces that hold fewer slots; held in this namespace by a-1, a-2, a-3"
+    );
+    assert_eq!(
+        status_message(&world, "uid-b-2"),
+        "limit ns/gpu is full; 4 of 4 slots are held, 1 by this namespace; 1 ahead; held in this namespace by b-0"
+    );
+}
+
+#[test]
+fn priority_counts_more_than_what_a_namespace_holds() {
+    let mut world = world(&[("gpu", 2)]);
+    submit_many(&mut world, "a", 2, "gpu=1");
+    submit(&mut world, "b", "humble", "gpu=1");
+    let mut urgent = pod("urgent", "gpu=1");
+    (urgent.namespace, urgent.priority) = ("a".into(), 1);
+    world.server.put_pod(urgent);
+    world.settle(1);
+    terminate_one(&mut world, "a");
+    assert_eq!((count(&world, "a"), count(&world, "b")), (2, 0));
+}
+
+#[test]
+fn a_large_request_keeps_its_turn_when_another_namespace_holds_fewer() {
+    let mut world = world(&[("gpu", 6)]);
+    submit(&mut world, "a", "stays", "gpu=1");
+    world.settle(1);
+    submit_many(&mut world, "b", 40, "gpu=1");
+    // `large` needs all the slots that `b` holds. Unless it kept its queue position, `b` would go
+    // first as soon as `b` held nothing.
+    let large = submit(&mut world, "a", "large", "gpu=5");
+    world.settle(61);
+    for _ in 0..5 {
+        terminate_one(&mut world, "b");
+    }
+    assert!(is_gate_open(&world, &large));
+}
+
+#[test]
+fn a_request_for_all_slots_gets_its_turn_among_many_small_ones() {
+    for crashes in [false, true] {
+        let mut world = world(&[("gpu", 6)]);
+        for namespace in ["a", "b", "c"] {
+            submit_many(&mut world, namespace, 40, "gpu=1");
+        }
+        // `large` is older than all other waiting requests in its namespace.
+        let mut large = pod("large", "gpu=6");
+        (large.namespace, large.arrival) = ("a".into(), Micros(1_000_000_000_001));
+        let large = world.server.put_pod(large).uid;
+        let mut rng = Dice::new(7);
+        let mut rounds = 0;
+        while !is_gate_open(&world, &large) {
+            rounds += 1;
+            assert!(
+                rounds < 60,
+                "still waiting after {rounds} others terminated"
+            );
+            let namespace = ["a", "b", "c"][rng.roll(3) as usize];
+            terminate_one(&mut world, namespace);
+            world.settle(4);
+            if crashes && rounds == 16 {
+                world.crash(0);
+            }
+        }
+    }
+}
+
+/// Runs two namespaces that always have waiting requests, each for 1 to `largest` slots if
+/// `is_mixed`, and otherwise for exactly `largest`. Returns the slots that each holds after each of
+/// the final rounds.
+fn rivals(seed: u64, largest: u64, is_mixed: bool) -> Vec<(u64, u64)> {
+    let mut world = World::new(seed, 0, 1);
+    let spec = LimitSpec {
+        order: Order::Backfill {
+            reserve_after: Span(0),
+        },
+        ..fair(12)
+    };
+    world.server.create_limit(limit("gpu"), spec);
+    let mut rng = Dice::new(seed);
+    let mut number = 0;
+    let held = |world: &World, namespace: &str| -> u64 {
+        let entries = status(world, "gpu").entries();
+        let theirs = entries.filter(|it| it.namespace.as_str() == namespace);
+        theirs.map(|it| it.amount.units()).sum()
+    };
+    let mut rounds = Vec::new();
+    for round in 0..120 {
+        // `b` joins after 20 rounds.
+        for namespace in ["a", "b"].iter().take(if round < 20 { 1 } else { 2 }) {
+            let pods = world.server.pods.values();
+            let theirs = pods.filter(|it| it.namespace.as_str() == *namespace);
+            for _ in theirs.filter(|it| !it.is_gate_open()).count()..4 {
+                number += 1;
+                let slots = if is_mixed {
+                    1 + rng.roll(largest)
+                } else {
+                    largest
+                };
+                let (name, slots) = (format!("p{number}"), format!("gpu={slots}"));
+                submit(&mut world, namespace, &name, &slots);
+            }
+        }
+        let victim = ["a", "b"][rng.roll(2) as usize];
+        terminate_one(&mut world, victim);
+        if round >= 60 {
+            rounds.push((held(&world, "a"), held(&world, "b")));
+        }
+    }
+    rounds
+}
+
+#[test]
+fn under_any_load_two_namespaces_that_wait_hold_about_the_same() {
+    for seed in 0..12 {
+        let largest = 1 + seed % 3;
+        for (a, b) in rivals(seed, largest, false) {
+            assert!(a.abs_diff(b) <= largest, "seed {seed}: {a} and {b}");
+        }
+        // Other holders terminate while a large request waits for enough free slots, so the shares
+        // are equal only on average.
+        let rounds = rivals(seed, 3, true);
+        let [a, b] = [0, 1].map(|which| {
+            let held = rounds.iter().map(|it| if which == 0 { it.0 } else { it.1 });
+            held.sum::<u64>() / rounds.len() as u64
+        });
+        assert!(a.abs_diff(b) <= 2, "seed {seed}: {a} and {b} on average");
+    }
+}
+
+#[test]
+fn among_several_fair_limits_the_one_with_the_largest_share_counts() {
+    let mut world = world(&[("gpu", 10), ("net", 2)]);
+    let free = LimitSpec {
+        admits: Admits::All,
+        ..limit_spec(1)
+    };
+    world.server.create_limit(limit("door"), free);
+    // Half of `net` is more than four tenths of `gpu`.
+    submit(&mut world, "a", "a-net", "net=1");
+    submit(&mut world, "b", "b-gpu", "gpu=4");
+    submit(&mut world, "c", "holder", "door=1");
+    world.settle(1);
+    submit(&mut world, "a", "a-both", "gpu=1, net=1, door=1");
+    submit(&mut world, "b", "b-one", "gpu=1, door=1");
+    // A request that names no fair limit is ordered as if its namespace held no slots.
+    submit(&mut world, "b", "b-none", "door=1");
+    world.settle(1);
+    let waiters = world.controllers[0].ledger.waiters(&limit("door"));
+    let names: Vec<&str> = waiters.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(names, ["b-none", "b-one", "a-both"]);
+}
+
+#[test]
+fn the_limits_of_a_familys_workers_share_fairly_too() {
+    let mut world = World::new(1, 0, 1);
+    let family = LimitSpec {
+        family: Some(crate::testing::random::family("worker")),
+        ..fair(2)
+    };
+    world.server.create_limit(limit("fam"), family);
+    world.settle(1);
+    for (namespace, name) in [("a", "a1"), ("a", "a2"), ("a", "a3"), ("b", "b1")] {
+        let mut view = pod(name, "fam=1");
+        view.namespace = namespace.into();
+        view.labels = Arc::new([("worker".into(), "w1".into())].into());
+        create(&mut world, view);
+        world.settle(1);
+    }
+    terminate_one(&mut world, "a");
+    assert_eq!((count(&world, "a"), count(&world, "b")), (1, 1));
+}

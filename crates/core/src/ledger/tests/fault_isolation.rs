@@ -1,0 +1,202 @@
+//! Tests that a fault in one tenant or server does not block anything else.
+//!
+//! Covers unpatchable pods, continuously edited limits, incorrect clocks and full holder lists.
+
+use crate::data::bounds::{CLOCK_SETTLES_AFTER, LEASES_MAX, RECOUNT_RAISES_IN_FLIGHT};
+use crate::testing::helpers::{
+    create, edit, has_terminated, is_gate_open, operator_release, state, status, submit, terminate,
+    world,
+};
+use crate::testing::server::limit;
+use crate::testing::world::World;
+use crate::testing::{limit_spec, pod};
+use crate::*;
+
+const HOUR: u64 = 3_600_000_000;
+
+fn key_in(namespace: &str, name: &str) -> LimitKey {
+    LimitKey::new(LimitKind::Limit, namespace.into(), name.into())
+}
+
+/// Creates a gated pod that requests slots of limits in its own namespace.
+fn pod_in(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+    let mut view = pod(&format!("{namespace}-{name}"), slots);
+    view.namespace = namespace.into();
+    if let Ask::Wants(wants) = &mut view.ask {
+        let own = wants.mentions.iter().map(|it| Mention {
+            limit: key_in(namespace, it.limit.name.as_str()),
+            amount: it.amount,
+        });
+        wants.mentions = own.collect();
+    }
+    create(world, view)
+}
+
+#[test]
+fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
+    let mut world = World::new(1, 0, 1);
+    for number in 0..2 * RECOUNT_RAISES_IN_FLIGHT {
+        let uid = pod_in(&mut world, "evil", &format!("p{number}"), "own=1");
+        world.unpatchable.push(uid);
+    }
+    let victim = pod_in(&mut world, "good", "a", "gpu=1");
+    world.settle(1);
+    world
+        .server
+        .create_limit(key_in("evil", "own"), limit_spec(1));
+    world.settle(1);
+    world
+        .server
+        .create_limit(key_in("good", "gpu"), limit_spec(1));
+    world.settle(1);
+    assert!(is_gate_open(&world, &victim));
+}
+
+#[test]
+fn a_pod_that_cannot_be_patched_holds_up_its_own_limit_for_seconds_only() {
+    let mut world = World::new(1, 0, 1);
+    let stuck: Vec<Uid> = (0..3 * RECOUNT_RAISES_IN_FLIGHT)
+        .map(|number| submit(&mut world, "ns", &format!("stuck{number}"), "gpu=1"))
+        .collect();
+    world.unpatchable.clone_from(&stuck);
+    let other = submit(&mut world, "ns", "other", "gpu=1");
+    world.settle(1);
+    world.server.create_limit(limit("gpu"), limit_spec(1));
+    world.settle(3);
+    assert!(!status(&world, "gpu").fenced);
+    world.settle(7);
+    assert!(status(&world, "gpu").fenced);
+    assert!(is_gate_open(&world, &other));
+    assert_eq!(state(&world, &stuck[0]), Some(RequestState::Aborting));
+    // The stuck pods proceed as soon as they can be patched.
+    world.unpatchable.clear();
+    terminate(&mut world, &other);
+    world.settle(60);
+    assert_eq!(
+        stuck.iter().filter(|it| is_gate_open(&world, it)).count(),
+        1,
+        "exactly one pod gets the slot"
+    );
+}
+
+#[test]
+fn an_operator_frees_the_slots_of_a_waiting_pod_that_cannot_be_patched() {
+    let mut world = world(&[("gpu", 1)]);
+    let stuck = submit(&mut world, "ns", "stuck", "gpu=1");
+    world.unpatchable.push(stuck.clone());
+    world.settle(80);
+    let next = submit(&mut world, "ns", "next", "gpu=1");
+    world.settle(5);
+    assert!(!is_gate_open(&world, &next));
+    operator_release(&mut world, "gpu", &stuck);
+    world.settle(35);
+    assert!(is_gate_open(&world, &next));
+}
+
+#[test]
+fn a_limit_that_is_edited_every_two_seconds_grants() {
+    let mut world = World::new(1, 0, 1);
+    let pods: Vec<Uid> = (0..100)
+        .map(|number| submit(&mut world, "ns", &format!("p{number}"), "gpu=1"))
+        .collect();
+    world.settle(1);
+    world.server.create_limit(limit("gpu"), limit_spec(50));
+    // Deliver messages slowly, so that no recount completes between two edits.
+    for round in 0..40 {
+        edit(&mut world, "gpu", |spec| spec.capacity = 50 + round % 2);
+        for _ in 0..60 {
+            world.step();
+        }
+        world.advance(2_000);
+    }
+    assert!(pods.iter().any(|uid| is_gate_open(&world, uid)));
+}
+
+fn pod_with_timeout(world: &mut World, name: &str, timeout: Span) -> Uid {
+    let mut view = pod(name, "gpu=1");
+    // Timestamps have a resolution of one second.
+    view.arrival = Micros(world.server.clock.0 / 1_000_000 * 1_000_000);
+    if let Ask::Wants(wants) = &mut view.ask {
+        wants.timeout = Some(timeout);
+        wants.fail_on_timeout = true;
+    }
+    world.server.put_pod(view).uid
+}
+
+#[test]
+fn a_pod_gives_up_after_its_time_and_never_before() {
+    let mut world = world(&[("gpu", 0)]);
+    world.advance(900);
+    let uid = pod_with_timeout(&mut world, "a", Span::seconds(1));
+    world.drain();
+    world.advance(950);
+    world.drain();
+    assert!(!has_terminated(&world, &uid));
+    world.settle(1);
+    assert!(has_terminated(&world, &uid));
+}
+
+#[test]
+fn a_clock_that_steps_ahead_fails_no_pod() {
+    let mut world = World::new(1, 0, 1);
+    world.server.create_limit(limit("gpu"), limit_spec(0));
+    let before = pod_with_timeout(&mut world, "before", Span::seconds(3_600));
+    world.settle(1);
+    world.server.clock.0 += 2 * HOUR;
+    world.settle(60);
+    assert!(!has_terminated(&world, &before));
+    // The server's clock is correct when it timestamps this pod.
+    world.server.clock.0 -= 2 * HOUR;
+    let during = pod_with_timeout(&mut world, "during", Span::seconds(3_600));
+    world.server.clock.0 += 2 * HOUR;
+    world.settle(60);
+    assert!(!has_terminated(&world, &during));
+    world.server.clock.0 -= 2 * HOUR;
+    world.settle(3_500);
+    let after = pod_with_timeout(&mut world, "after", Span::seconds(3_600));
+    world.settle(200);
+    let failed = [&before, &during, &after].map(|uid| has_terminated(&world, uid));
+    assert_eq!(failed, [true, true, false]);
+}
+
+#[test]
+fn a_controller_that_starts_counts_what_a_pod_has_waited_before() {
+    let mut world = World::new(1, 0, 1);
+    world.server.create_limit(limit("gpu"), limit_spec(0));
+    let uid = pod_with_timeout(&mut world, "a", Span::seconds(600));
+    world.settle(590);
+    world.crash(0);
+    world.settle(9);
+    assert!(!has_terminated(&world, &uid));
+    world.settle(CLOCK_SETTLES_AFTER.0 / 1000);
+    assert!(has_terminated(&world, &uid));
+}
+
+#[test]
+fn a_request_keeps_its_place_while_a_limit_has_all_holders_it_can_list() {
+    let mut world = world(&[("big", LEASES_MAX as u64 + 50), ("small", 4)]);
+    let big: Vec<Uid> = (0..LEASES_MAX)
+        .map(|number| submit(&mut world, "ns", &format!("big{number}"), "big=1"))
+        .collect();
+    world.settle(4);
+    let mut running = vec![submit(&mut world, "ns", "small-first", "small=1")];
+    world.settle(1);
+    let both = submit(&mut world, "ns", "both", "big=1, small=4");
+    // Both limits have steady turnover: each terminated holder is replaced by a new request.
+    for (round, holder) in big.iter().take(90).enumerate() {
+        terminate(&mut world, holder);
+        submit(&mut world, "ns", &format!("more{round}"), "big=1");
+        running.push(submit(
+            &mut world,
+            "ns",
+            &format!("small{round}"),
+            "small=1",
+        ));
+        let runs = running.iter().position(|uid| is_gate_open(&world, uid));
+        if let Some(index) = runs {
+            terminate(&mut world, &running.remove(index));
+        }
+        world.settle(1);
+    }
+    assert!(is_gate_open(&world, &both));
+}

@@ -1,0 +1,18 @@
+//! Directed tests of the whole ledger against the in-memory cluster of [`crate::testing`].
+
+mod bounds;
+mod claim_ends;
+mod claims;
+mod copies;
+mod downtime;
+mod fair_sharing;
+mod fault_isolation;
+mod isolation;
+mod leadership;
+mod lists;
+mod loop_guard;
+mod only_latest;
+mod prefect_parity;
+mod reuse;
+mod services;
+mod shares;

@@ -1,0 +1,163 @@
+//! Tests for allotments: a client that takes frequently holds some slots and the same fraction of
+//! the refill rate, and meters its own takes.
+
+use std::collections::BTreeMap;
+
+use super::random::TakeLog;
+use super::*;
+use crate::testing::claim_helpers::{phase, release, renew};
+
+/// Returns a reusable claim of kind `RateLimit` for `slots` of `api`.
+pub(super) fn allotment(program: &str, name: &str, slots: u64) -> RequestView {
+    let mut view = crate::testing::claim(name, &format!("api={slots}"));
+    if let Some(claim) = &mut view.claim {
+        claim.reuse = Some(Reuse::new(program.into(), ReusePurpose::Rate));
+    }
+    view
+}
+
+fn create(world: &mut World, view: RequestView) -> Uid {
+    let uid = crate::testing::helpers::create(world, view);
+    world.drain();
+    uid
+}
+
+fn reuse(world: &World, uid: &Uid) -> Option<Reuse> {
+    let view = world.server.pods.get(uid)?;
+    view.claim.as_ref()?.reuse.clone()
+}
+
+fn is_recalled(world: &World, uid: &Uid) -> bool {
+    reuse(world, uid).is_some_and(|reuse| reuse.allowed == 0)
+}
+
+fn refill_rate(world: &World) -> u32 {
+    let context = &world.controllers[0].ledger.context;
+    let api = context.limits.get(&limit("api")).unwrap();
+    api.bucket.rate.unwrap().slots
+}
+
+#[test]
+fn a_program_gets_its_part_of_the_decay_and_others_get_the_rest() {
+    let mut world = world(100, decay(50, 1));
+    let one = create(&mut world, allotment("one", "one", 30));
+    assert_eq!(reuse(&world, &one).unwrap().comes_back, Some(decay(15, 1)));
+    assert_eq!(refill_rate(&world), 35);
+    // The takes of other requests are refilled only at the remaining rate.
+    submit(&mut world, rate_pod("a", "api=70", ""));
+    run_for(&mut world, 1_000);
+    assert_eq!(parts(&world), 35_000);
+    release(&mut world, &one);
+    world.drain();
+    assert_eq!(
+        (parts(&world), refill_rate(&world)),
+        (65_000, 50),
+        "all of it is used"
+    );
+}
+
+#[test]
+fn a_part_of_a_rate_is_denied_without_a_decay() {
+    let mut world = World::new(1, 0, 1);
+    world.server.create_limit(limit("api"), limit_spec(5));
+    world.drain();
+    let one = create(&mut world, allotment("one", "one", 1));
+    assert_eq!(phase(&world, &one), Some(ClaimPhase::Denied));
+}
+
+#[test]
+fn a_part_is_recalled_when_the_rate_changes_or_others_wait_long() {
+    let mut world = world(100, decay(50, 1));
+    let uids: Vec<Uid> = (0..10)
+        .map(|number| create(&mut world, allotment("one", &format!("one-{number}"), 10)))
+        .collect();
+    let recalled = |world: &World| {
+        let chosen = uids.iter().filter(|uid| is_recalled(world, uid));
+        chosen.count()
+    };
+    assert_eq!((recalled(&world), refill_rate(&world)), (0, 0));
+    submit(&mut world, rate_pod("a", "api=3", ""));
+    run_for(&mut world, 500);
+    assert_eq!(recalled(&world), 1);
+    let chosen = uids.iter().find(|uid| is_recalled(&world, uid)).unwrap();
+    let chosen = chosen.clone();
+    release(&mut world, &chosen);
+    run_for(&mut world, 700);
+    assert!(world.server.pods[&uid("a")].is_gate_open());
+    assert_eq!(recalled(&world), 0, "one was enough");
+    world
+        .server
+        .edit_spec(&limit("api"), |spec| spec.decay = Some(decay(20, 1)));
+    run_for(&mut world, 2_000);
+    assert_eq!(recalled(&world), 9);
+}
+
+/// Takes as many slots as the client's allotment allows now. `used` is the client's local level, in
+/// parts, and the tick at which it was measured.
+fn take(view: &RequestView, used: &mut (u64, u64), now: u64) -> u64 {
+    let reuse = view.claim.as_ref().unwrap().reuse.as_ref().unwrap();
+    let Some(rate) = reuse.comes_back else {
+        return 0;
+    };
+    let held = view.granted.as_ref().unwrap().leases[0].amount.units();
+    let refilled = u64::from(rate.slots) * (now - used.1);
+    *used = (used.0.saturating_sub(refilled), now);
+    let slots = held - used.0.div_ceil(rate.period.0);
+    used.0 += slots * rate.period.0;
+    slots
+}
+
+/// Pods and clients take as much as they can, and clients release their allotments when recalled.
+#[test]
+fn all_together_take_no_more_than_one_could() {
+    let (mut by_pods, mut by_clients) = (0, 0);
+    for seed in 1..=12 {
+        let mut rng = Dice::new(seed);
+        let capacity = 10 + rng.roll(20);
+        let rate = decay(20 + u32::try_from(rng.roll(40)).unwrap(), 1);
+        let mut world = world(capacity, rate);
+        let mut log = TakeLog {
+            read: 0,
+            takes: Vec::new(),
+        };
+        let mut used: BTreeMap<Uid, (u64, u64)> = BTreeMap::new();
+        for step in 0..1_000 {
+            if step % 10 == 0 {
+                let pod = rate_pod(&format!("p{step}"), "api=2", "");
+                world.server.put_pod(pod);
+            }
+            if used.len() < 8 && rng.one_in(20) {
+                let program = ["one", "two", "three"][rng.roll(3) as usize];
+                let slots = 1 + rng.roll(4);
+                let uid = create(&mut world, allotment(program, &format!("c{step}"), slots));
+                used.insert(uid, (0, world.tick));
+            }
+            used.retain(|uid, used| {
+                let Some(view) = world.server.pods.get(uid).cloned() else {
+                    return false;
+                };
+                if view.claim.as_ref().unwrap().phase == ClaimPhase::Granted {
+                    let slots = take(&view, used, world.tick);
+                    log.takes.extend((slots > 0).then_some((world.tick, slots)));
+                    by_clients += slots;
+                }
+                let ends = is_recalled(&world, uid) || rng.one_in(200);
+                if ends {
+                    release(&mut world, uid);
+                } else {
+                    renew(&mut world, uid);
+                }
+                !ends
+            });
+            run_for(&mut world, 10);
+            log.read(&world);
+        }
+        log.check(capacity, rate)
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        by_pods += opened(&world);
+    }
+    assert!(
+        by_pods > 500 && by_clients > 500,
+        "pods took {by_pods}, clients {by_clients}"
+    );
+}

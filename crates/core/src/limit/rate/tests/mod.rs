@@ -1,0 +1,138 @@
+//! Tests for rate limits: exact arithmetic, the grant rate under faults, and the lifecycle of a
+//! take.
+
+use std::sync::Arc;
+
+use super::LeakyBucket;
+use crate::testing::claim_helpers;
+use crate::testing::rng::Dice;
+use crate::testing::server::limit;
+use crate::testing::world::World;
+use crate::testing::{limit_spec, pod};
+use crate::*;
+
+mod allotments;
+mod arithmetic;
+mod grant_rate;
+mod random;
+mod requests;
+
+/// Returns a refill rate of `slots` per `seconds`.
+fn decay(slots: u32, seconds: u64) -> Decay {
+    Decay {
+        slots,
+        period: Span::seconds(seconds),
+    }
+}
+
+fn rated(capacity: u64, decay: Decay) -> LimitSpec {
+    LimitSpec {
+        decay: Some(decay),
+        ..limit_spec(capacity)
+    }
+}
+
+/// Returns a gated pod that takes from `rates` and holds `slots` (`"gpu=1, db=2"`).
+fn rate_pod(name: &str, rates: &str, slots: &str) -> RequestView {
+    let mut view = pod(name, slots);
+    if let Ask::Wants(own) = &mut view.ask {
+        let takes = as_rate_takes(pod(name, rates).ask);
+        own.mentions = own.mentions.iter().cloned().chain(takes).collect();
+    }
+    view.text = Arc::new(RequestText {
+        slots: (!slots.is_empty()).then(|| slots.into()),
+        rates: Some(rates.into()),
+        ..Default::default()
+    });
+    view
+}
+
+/// Converts the mentions in `ask` to takes from a rate limit.
+fn as_rate_takes(request: Ask) -> Vec<Mention> {
+    let Ask::Wants(wants) = request else {
+        unreachable!()
+    };
+    let takes = wants.mentions.iter().map(|it| Mention {
+        amount: Amount::Rate(u32::try_from(it.amount.units()).unwrap()),
+        ..it.clone()
+    });
+    takes.collect()
+}
+
+/// Returns a claim of kind `RateLimit`.
+fn rate_claim(name: &str, rates: &str) -> RequestView {
+    let mut view = claim_helpers::claim(name, rates, 15);
+    let takes = as_rate_takes(view.ask.clone());
+    if let Ask::Wants(wants) = &mut view.ask {
+        wants.mentions = takes.into();
+    }
+    view
+}
+
+fn world(capacity: u64, rate: Decay) -> World {
+    let mut world = World::new(1, 0, 1);
+    world
+        .server
+        .create_limit(limit("api"), rated(capacity, rate));
+    world.drain();
+    world
+}
+
+fn submit(world: &mut World, view: RequestView) {
+    let mut view = view;
+    view.arrival = world.server.clock;
+    world.server.put_pod(view);
+    world.drain();
+}
+
+/// Advances time in small steps, draining all work after each step.
+fn run_for(world: &mut World, milliseconds: u64) {
+    for _ in 0..milliseconds / 10 {
+        world.advance(10);
+        world.drain();
+    }
+}
+
+fn uid(name: &str) -> Uid {
+    format!("uid-{name}").into()
+}
+
+fn opened(world: &World) -> usize {
+    let pods = world.server.pods.values();
+    pods.filter(|it| it.is_gate_open()).count()
+}
+
+fn status(world: &World) -> Arc<LimitState> {
+    world.server.limits[&limit("api")]
+        .status
+        .read()
+        .cloned()
+        .unwrap()
+}
+
+/// Returns the leased units and the slots that await refill.
+fn taken_and_used(world: &World) -> (u64, Option<u64>) {
+    let status = status(world);
+    (status.units(), status.level.map(Level::slots))
+}
+
+fn terminate(world: &mut World, name: &str) {
+    let view = world.server.pods[&uid(name)].clone();
+    put_terminated(world, view);
+    world.drain();
+}
+
+/// Reports a pod as terminated, as a kubelet would.
+fn put_terminated(world: &mut World, mut view: RequestView) {
+    view.node.get_or_insert("node-1".into());
+    view.progress.phase = PodPhase::Terminal;
+    view.progress.containers = Containers::AllTerminated;
+    world.server.put_pod(view);
+}
+
+/// Returns the current level in parts, from the status and the time since it was written.
+fn parts(world: &World) -> u64 {
+    let context = &world.controllers[0].ledger.context;
+    let api = context.limits.get(&limit("api")).unwrap();
+    api.bucket.level_at(context.now.tick).parts
+}

@@ -1,0 +1,299 @@
+//! Updates a request from watch events, live reads and patch responses.
+//!
+//! After a patch is rejected or times out, a live read determines whether it was applied. Absence
+//! from a watch proves nothing: only a live read can prove that an object is gone, or that a
+//! restore from backup has rolled it back.
+
+use super::job::may_leave_pods;
+use super::patch_retry::PatchState;
+use super::{Action, Actions, Phase, Request};
+use crate::data::bounds::{BACKOFF_MIN, RECHECK_EVERY, REFUSALS_BEFORE_EVENT};
+use crate::data::{
+    Effect, Name, PatchKind, PatchOutcome, RequestAction, RequestView, Tick, Version,
+};
+use crate::messages::EventMessage;
+use crate::queue::Context;
+
+impl Request {
+    /// Records an observed version. Returns `true` if it is newer than the known one.
+    pub(crate) fn observe(&mut self, view: Box<RequestView>, now: Tick) -> bool {
+        if self.is_unresolved() {
+            let held = std::mem::take(&mut self.held);
+            *self = Self {
+                held,
+                ..Self::new(view, now)
+            };
+            return true;
+        }
+        self.presence.on_version(view.version);
+        let is_newer = view.version > self.view.version;
+        if is_newer {
+            self.view = view;
+        }
+        is_newer
+    }
+
+    /// Returns `true` and schedules a live read if a relisted version is older than the known one,
+    /// or contradicts it. Either a backup was restored or a patch response overtook the list, and
+    /// only a live read can tell which.
+    pub(crate) fn is_contradicted_by(&mut self, view: &RequestView, now: Tick) -> bool {
+        let older = view.version < self.view.version;
+        let differs = view.version == self.view.version && *view != *self.view;
+        let contradicted = !self.is_unresolved() && (older || differs);
+        if contradicted {
+            self.live_read.schedule(now);
+        }
+        contradicted
+    }
+
+    /// Marks a request that was discovered by a list as unwatched, so that it is polled until the
+    /// watch delivers it. The list may be older than the watch, so the object may already be gone.
+    pub(crate) fn on_discovered_by_list(&mut self, now: Tick) {
+        self.presence.mark_unwatched();
+        self.live_read.schedule(now.after(RECHECK_EVERY));
+    }
+
+    /// Handles the request leaving the watch. `last` is the last version that the watch delivered.
+    pub(crate) fn on_left_watch(&mut self, last: Version, now: Tick) {
+        self.presence.on_deleted_event(last, self.view.version);
+        self.live_read.schedule(now);
+    }
+
+    /// Handles the request's absence from a relist. Returns `true` if it needs to be reconciled.
+    pub(crate) fn on_missing_from_list(&mut self, now: Tick) -> bool {
+        let changed = self.presence.on_missing_from_list(self.view.version);
+        if changed {
+            self.live_read.schedule(now);
+        }
+        changed
+    }
+
+    /// Records that a node is out of service. Returns `true` if the request is bound to that node.
+    pub(crate) fn on_node_out_of_service(&mut self, node: &Name) -> bool {
+        let is_affected = self.view.node.as_ref() == Some(node);
+        self.node_out_of_service |= is_affected;
+        is_affected
+    }
+
+    /// Requests a live read as soon as the schedule allows.
+    pub(super) fn request_read(&self, context: &Context, actions: &mut Actions) {
+        if !self.presence.pods_may_remain() && self.live_read.poll_ready(context.now.tick, actions)
+        {
+            actions.push(Action::Read);
+        }
+    }
+
+    /// Requests a live read on behalf of the ledger, even for a deleted Job.
+    pub(crate) fn read_soon(&self, context: &Context, actions: &mut Actions) {
+        if self.presence.pods_may_remain() {
+            actions.push(Action::Read);
+        } else {
+            self.request_read(context, actions);
+        }
+    }
+
+    /// Starts a live read, unless one is in flight.
+    pub(crate) fn begin_read(&mut self) -> Option<Effect> {
+        if !self.live_read.start() {
+            return None;
+        }
+        self.read_base = self.view.version;
+        Some(Effect::ReadRequest {
+            uid: self.view.uid.clone(),
+            kind: self.view.kind(),
+            namespace: self.view.namespace.clone(),
+            name: self.view.name.clone(),
+        })
+    }
+
+    /// Handles a live read that got no response.
+    pub(crate) fn on_read_failed(&mut self, now: Tick) {
+        self.live_read.fail(&self.view.uid, now);
+    }
+
+    /// Handles a live read that did not find the object.
+    pub(crate) fn on_read_not_found(&mut self) {
+        self.live_read.finish();
+        self.presence
+            .on_not_found(|evidence| may_leave_pods(&self.view, evidence));
+    }
+
+    /// Handles a live read that found the object. Returns `true` if its version is older than the
+    /// one known when the read started. That only happens after a restore from backup, in which
+    /// case the older version is authoritative.
+    pub(crate) fn on_read_found(&mut self, view: &RequestView, now: Tick) -> bool {
+        self.live_read.finish_and_schedule(now.after(RECHECK_EVERY));
+        view.version < self.read_base
+    }
+
+    /// Returns `true` if the watch does not cover the object.
+    pub(crate) fn is_unwatched(&self) -> bool {
+        self.presence.is_unwatched()
+    }
+
+    /// Applies the result of a live read, after `view` has been passed to
+    /// [`observe`](Self::observe). `unwatched` is the value of [`is_unwatched`](Self::is_unwatched)
+    /// before that call.
+    pub(crate) fn apply_live_read(
+        &mut self,
+        view: Box<RequestView>,
+        unwatched: bool,
+        now: Tick,
+        actions: &mut Actions,
+    ) {
+        if let Phase::Aborting(abort) = &mut self.phase {
+            abort.needs_read = false;
+            // The attempt is unchanged after several patches. Report that once.
+            if abort.retry.failures == REFUSALS_BEFORE_EVENT {
+                let message = abort.retry.message.as_deref().unwrap_or_default();
+                actions.push(Action::Emit(EventMessage::AbortRefused(message.to_owned())));
+            }
+        }
+        // When an object leaves a watch's selector, the event carries its old state with the new
+        // version. For equal versions, the live read is therefore authoritative.
+        if view.version == self.view.version {
+            self.view = view;
+        }
+        self.presence.on_found(unwatched);
+        self.resolve_rejected_revocation(now);
+        // The read resolves an in-doubt patch: had it been applied, this version would reflect it.
+        let uid = self.view.uid.clone();
+        if let Some(retry) = self.retry_mut()
+            && retry.state == PatchState::InDoubt
+        {
+            retry.schedule_retry(&uid, now);
+        }
+    }
+
+    /// Sends a patch that is not part of the grant. At most one such patch is in flight.
+    pub(super) fn side_patch(
+        &mut self,
+        action: RequestAction,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        if self.side_patch {
+            return;
+        }
+        if self.side_patch_after > context.now.tick {
+            actions.push(Action::WakeAt(self.side_patch_after));
+            return;
+        }
+        self.side_patch = true;
+        actions.push(Action::Patch(action));
+    }
+
+    /// Restores the label that the watch selects, if it was removed.
+    pub(super) fn relabel(&mut self, context: &Context, actions: &mut Actions) {
+        if !self.view.managed {
+            let labelled = !self.view.labels.is_empty();
+            self.side_patch(RequestAction::Label { labelled }, context, actions);
+        }
+    }
+
+    /// Handles the response to a patch.
+    pub(crate) fn on_patch_response(
+        &mut self,
+        patch: PatchKind,
+        outcome: PatchOutcome,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        match patch {
+            PatchKind::OpenGate | PatchKind::RaiseAttempt => {
+                self.on_grant_patch_response(outcome, context, actions)
+            }
+            PatchKind::Revoke => {
+                self.on_revoke_response(&outcome, context, actions);
+                self.on_side_patch_response(outcome, context, actions);
+            }
+            // The patch is informational, so its outcome does not matter.
+            PatchKind::Explain => {
+                self.side_patch = false;
+                if let PatchOutcome::Applied(view) = outcome {
+                    self.observe_response(view);
+                }
+            }
+            PatchKind::Fail => {
+                self.on_fail_response(&outcome, context, actions);
+                self.on_side_patch_response(outcome, context, actions);
+            }
+            PatchKind::StripFinalizer
+            | PatchKind::Label
+            | PatchKind::Recall
+            | PatchKind::Finish => {
+                self.on_side_patch_response(outcome, context, actions);
+            }
+        }
+    }
+
+    fn on_grant_patch_response(
+        &mut self,
+        outcome: PatchOutcome,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        let rejected = matches!(outcome, PatchOutcome::Refused(_));
+        let message = match outcome {
+            PatchOutcome::Applied(view) => {
+                if let Some(claim) = &view.claim {
+                    self.on_open_gate_acked(claim);
+                }
+                self.observe_response(view);
+                return;
+            }
+            PatchOutcome::Refused(message) => {
+                // Do not make other requests in this namespace wait for the retry before their
+                // attempts are raised.
+                actions.push(Action::UnblockRecount);
+                Some(message)
+            }
+            PatchOutcome::Busy => {
+                // The patch was not applied, so no read is needed.
+                if let Some(retry) = self.retry_mut() {
+                    retry.state = PatchState::Due(context.now.tick.after(BACKOFF_MIN));
+                }
+                return;
+            }
+            PatchOutcome::Gone => None,
+            PatchOutcome::Unknown => Some("the API server did not respond in time".to_owned()),
+        };
+        let Some(retry) = self.retry_mut() else {
+            return;
+        };
+        if let Some(message) = message {
+            retry.message = Some(message.into());
+        }
+        retry.rejected = rejected;
+        retry.state = PatchState::InDoubt;
+        self.live_read.schedule(context.now.tick);
+    }
+
+    /// Records the version from a patch response. This is no evidence that the watch covers the
+    /// object.
+    fn observe_response(&mut self, view: Box<RequestView>) {
+        if view.version > self.view.version {
+            self.view = view;
+        }
+    }
+
+    fn on_side_patch_response(
+        &mut self,
+        outcome: PatchOutcome,
+        context: &Context,
+        actions: &mut Actions,
+    ) {
+        let now = context.now.tick;
+        self.side_patch = false;
+        self.side_patch_after = now.after(RECHECK_EVERY);
+        match outcome {
+            PatchOutcome::Applied(view) => {
+                self.side_patch_after = now;
+                self.observe_response(view);
+            }
+            PatchOutcome::Gone => self.request_read(context, actions),
+            PatchOutcome::Busy => self.side_patch_after = now.after(BACKOFF_MIN),
+            PatchOutcome::Refused(_) | PatchOutcome::Unknown => {}
+        }
+    }
+}

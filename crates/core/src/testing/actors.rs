@@ -1,0 +1,304 @@
+//! The actors of the random histories: users, clients, kubelets and operators.
+
+use std::sync::Arc;
+
+use super::super::server::set_attempt;
+use super::super::*;
+use super::helpers::{SUSPENDED, add_mention, edit, edited, status, terminate};
+use super::random::family;
+use super::server::limit;
+use super::world::World;
+use super::{claim, limit_spec, lock, pod};
+
+/// Releases the leases of vanished pods, as an operator would. A limit that requires proof of
+/// termination otherwise retains the slots of a pod that vanished while no controller was watching.
+pub(super) fn operator_acts(world: &mut World) {
+    let entries = status(world, "proof").entries();
+    let gone = entries.filter(|lease| !world.server.pods.contains_key(&lease.uid));
+    let gone: Vec<Uid> = gone.map(|lease| lease.uid.clone()).collect();
+    world.server.touch_limit(&limit("proof"), gone);
+}
+
+/// Returns a random pod or claim that matches `predicate`.
+fn pick_request(
+    world: &mut World,
+    predicate: impl Fn(&RequestView) -> bool,
+) -> Option<RequestView> {
+    let found: Vec<_> = world
+        .server
+        .pods
+        .values()
+        .filter(|it| predicate(it))
+        .collect();
+    world.rng.pick(&found).map(|view| (*view).clone())
+}
+
+pub(super) fn kubelet_acts(world: &mut World) {
+    // Rare, so that some pods of deleted Jobs outlive the settle time.
+    if world.rng.one_in(40) {
+        let first = world.server.left_pods.keys().next().cloned();
+        first.inspect(|job| world.server.terminate_orphaned_pods(job));
+    }
+    let runs = |pod: &RequestView| {
+        pod.is_gate_open() && pod.progress.phase == PodPhase::Live && pod.claim.is_none()
+    };
+    // Draw no random number if no pod is running: an extra draw would change the history of every
+    // seed.
+    if !world.server.pods.values().any(runs) {
+        return;
+    }
+    let Some(mut view) = pick_request(world, runs) else {
+        return;
+    };
+    if view.node.is_none() {
+        view.node = Some("node-1".into());
+        view.progress.containers = Containers::SomeNotTerminated;
+        world.server.put_pod(view);
+    } else if world.rng.one_in(3) {
+        terminate(world, &view.uid);
+    }
+}
+
+pub(super) fn user_acts(world: &mut World, pods: &mut u64) {
+    let frozen = world.unpatchable.clone();
+    let chosen = pick_request(world, |pod| {
+        !pod.is_gate_open() && pod.claim.is_none() && !frozen.contains(&pod.uid)
+    });
+    let names = ["gpu", "db", "net"];
+    let key = limit(names[world.rng.roll(3) as usize]);
+    match (world.rng.roll(23), chosen) {
+        (0..=9, _) => create_pod(world, pods),
+        (10, Some(view)) => {
+            world.server.delete_pod(&view.uid);
+        }
+        (11 | 12, Some(view)) => edit_request(world, view),
+        (13, _) => {
+            let slots = 1 + world.rng.roll(4);
+            world.server.edit_spec(&key, |spec| spec.capacity = slots);
+        }
+        (14, _) => {
+            let mode = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
+            let mode = mode[world.rng.roll(4) as usize];
+            world.server.edit_spec(&key, |spec| spec.mode = mode);
+        }
+        (15, _) => {
+            world.server.delete_limit(&key);
+        }
+        (16 | 17, _) => {
+            for name in names {
+                if !world.server.limits.contains_key(&limit(name)) {
+                    world.server.create_limit(limit(name), limit_spec(2));
+                }
+            }
+        }
+        (18, _) if world.rng.one_in(2) => sweep(world),
+        (18, _) => unlabel(world),
+        (19, Some(mut view)) => {
+            // The admission policy raises the attempt when the request is edited.
+            edit_request(world, view.clone());
+            view = world.server.pods[&view.uid].clone();
+            if let Some(next) = view.attempt.and_then(Attempt::next) {
+                set_attempt(&mut view, next);
+                world.server.put_pod(view);
+            }
+        }
+        (20, _) => force_delete(world),
+        (22, _) if world.rng.one_in(2) => change_family(world),
+        (21, _) => {
+            let limit = world.server.limits.get(&key);
+            let is_granting = limit.is_some_and(|it| it.set_aside.is_none());
+            world.server.set_aside(&key, is_granting);
+        }
+        _ => world.server.touch_limit(&key, []),
+    }
+}
+
+fn create_pod(world: &mut World, pods: &mut u64) {
+    *pods += 1;
+    let choices = [
+        "gpu=1",
+        "gpu=2",
+        "db=1",
+        "gpu=1,db=1",
+        "net=3",
+        "db=1,net=1",
+        "net=1",
+        "fam=1",
+        "fam=1,gpu=1",
+        "proof=1",
+        "proof=1,db=1",
+        "strict=1",
+        "strict=2,gpu=1",
+        "shared=1",
+        "shared=2,net=1",
+        "even=1",
+        "even=3",
+        "even=1,gpu=1",
+    ];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
+    let mut view = pod(&format!("pod-{pods}"), slots);
+    view.arrival = world.server.clock;
+    view.priority = world.rng.roll(3) as i32;
+    let labels = ["worker", "crew"].map(|label| {
+        let worker = ["w1", "w2", "w3"][world.rng.roll(3) as usize];
+        (label.into(), worker.into())
+    });
+    view.labels = Arc::new(labels.into());
+    if let Ask::Wants(wants) = &mut view.ask {
+        if world.rng.one_in(10) {
+            wants.timeout = Some(Span::seconds(5 + world.rng.roll(60)));
+            wants.fail_on_timeout = true;
+        }
+        wants.ignore_missing = world.rng.one_in(6);
+        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
+        if wants.ignore_missing {
+            Arc::make_mut(&mut view.text).if_missing = Some("Ignore".into());
+        }
+        let amount = if world.rng.one_in(2) {
+            Amount::Shared
+        } else {
+            Amount::Exclusive
+        };
+        if world.rng.one_in(4) {
+            add_mention(wants, lock("deploy"), amount);
+            Arc::make_mut(&mut view.text).locks = Some("deploy".into());
+        }
+    }
+    let is_single = matches!(&view.ask, Ask::Wants(wants) if wants.mentions.len() == 1);
+    if slots == "even=1" && is_single && world.rng.one_in(2) {
+        view.namespace = "guest".into();
+    }
+    // A limit that requires proof for each pod never grants a whole Job.
+    if world.rng.one_in(4) && !slots.contains("proof") {
+        view.job = Some(SUSPENDED);
+    }
+    if world.rng.one_in(12) {
+        // The pod bypassed our admission policy, so it has no gate and no label.
+        view.gates.ours = None;
+        view.managed = false;
+    }
+    world.server.put_pod(view);
+}
+
+/// Switches the family to another label, to a plain limit, or back to a family.
+fn change_family(world: &mut World) {
+    let label = [None, Some("worker"), Some("crew")][world.rng.roll(3) as usize];
+    edit(world, "fam", |spec| spec.family = label.map(family));
+}
+
+/// Creates, renews, shrinks, releases or deletes a claim, as a client would.
+pub(super) fn holders_act(world: &mut World, claims: &mut u64) {
+    let chosen = pick_request(world, |pod| pod.claim.is_some());
+    match (world.rng.roll(10), chosen) {
+        (0..=2, _) | (_, None) => create_claim(world, claims),
+        (3..=5, Some(view)) => {
+            // Lost renewals leave gaps in the sequence numbers.
+            let step = world.rng.between(1, 8);
+            world.server.renew_claim(&view.uid, step);
+        }
+        (6, Some(view)) => {
+            let copies = u32::try_from(world.rng.roll(3)).unwrap();
+            world.server.shrink_claim(&view.uid, copies);
+        }
+        (7 | 8, Some(view)) => world.server.release_claim(&view.uid),
+        (_, Some(view)) => {
+            world.server.delete_pod(&view.uid);
+        }
+    }
+}
+
+fn create_claim(world: &mut World, claims: &mut u64) {
+    *claims += 1;
+    let choices = [
+        "gpu=1",
+        "gpu=2",
+        "db=1",
+        "gpu=1,db=1",
+        "net=1",
+        "fam:w1=1",
+        "proof=1",
+        "strict=1",
+        "shared=1",
+    ];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
+    let mut view = claim("claim", slots);
+    view.uid = format!("uid-claim-{claims}").into();
+    // Reuse names: pick the first one that no claim currently has.
+    let is_free = |name: &Name| !world.server.pods.values().any(|it| it.name == *name);
+    let mut names = (0..*claims).map(|number| format!("claim-{number}").as_str().into());
+    view.name = names.find(is_free).unwrap_or(view.name);
+    view.arrival = world.server.clock;
+    if let Ask::Wants(wants) = &mut view.ask {
+        wants.deny_missing = world.rng.one_in(2);
+        wants.only_latest = world.rng.one_in(8).then(|| "deploy".into());
+        wants.timeout = world
+            .rng
+            .one_in(4)
+            .then(|| Span::seconds(world.rng.roll(30)));
+        wants.fail_on_timeout = true;
+    }
+    if let Some(claim) = &mut view.claim {
+        claim.lease = Some(Span::seconds(15 + world.rng.roll(20)));
+        claim.hold_max = world
+            .rng
+            .one_in(6)
+            .then(|| Span::seconds(5 + world.rng.roll(30)));
+        let program = ["one", "two"][world.rng.roll(2) as usize];
+        claim.reuse = world.rng.one_in(3).then(|| Reuse {
+            copies: 1 + u32::try_from(world.rng.roll(3)).unwrap(),
+            ..Reuse::new(program.into(), ReusePurpose::Hold)
+        });
+    }
+    world.server.put_pod(view);
+}
+
+/// Labels running pods that bypassed our admission policy, as the controller's sweep does.
+pub(super) fn sweep(world: &mut World) {
+    let pods = world.server.pods.values();
+    let unlabelled = pods.filter(|pod| pod.is_gate_open() && !pod.managed);
+    for mut view in unlabelled.cloned().collect::<Vec<_>>() {
+        view.managed = true;
+        world.server.put_pod(view);
+    }
+}
+
+/// Edits the annotations of a request, and updates the parsed request to match.
+fn edit_request(world: &mut World, view: RequestView) {
+    if view.namespace.as_str() != "ns" {
+        // The other limits do not admit its namespace.
+        return;
+    }
+    let choices = ["gpu=1", "db=1", "net=2", "gpu=1,net=1"];
+    let slots = choices[world.rng.roll(choices.len() as u64) as usize];
+    world.server.put_pod(edited(view, slots));
+}
+
+fn unlabel(world: &mut World) {
+    let mut pods = world.server.pods.values();
+    let running = pods.find(|it| it.is_gate_open() && it.managed && it.claim.is_none());
+    if let Some(view) = running.cloned() {
+        world.server.put_pod(RequestView {
+            managed: false,
+            ..view
+        });
+    }
+}
+
+/// Force-deletes a running pod. A pod with our finalizer remains until its kubelet has terminated
+/// it.
+fn force_delete(world: &mut World) {
+    let is_job = world.rng.one_in(2);
+    let pods = world.server.pods.values();
+    let running = pods
+        .filter(|pod| pod.is_gate_open() && pod.claim.is_none())
+        .find(|pod| !is_job || pod.job.is_some() && pod.progress.phase == PodPhase::Live)
+        .cloned();
+    let Some(mut view) = running else { return };
+    if view.finalizer {
+        view.deleting = true;
+        let uid = world.server.put_pod(view).uid;
+        terminate(world, &uid);
+    } else {
+        world.server.delete_pod(&view.uid);
+    }
+}

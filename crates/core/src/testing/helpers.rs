@@ -1,0 +1,121 @@
+//! Helpers for the directed tests: small worlds, user and kubelet actions, and accessors.
+
+use std::sync::Arc;
+
+use super::super::*;
+use super::server::limit;
+use super::world::World;
+use super::{limit_spec, pod};
+
+/// The ledger's view of a waiting Job.
+pub(crate) const SUSPENDED: JobView = JobView {
+    suspended: true,
+    lacks_pods: false,
+    failing: false,
+};
+
+/// Returns a fault-free cluster with one controller and these limits, given as names and slot
+/// counts.
+pub(crate) fn world(limits: &[(&str, u64)]) -> World {
+    world_of(limits.iter().map(|it| (it.0, limit_spec(it.1))))
+}
+
+/// Like [`world`], but with a full spec for each limit.
+pub(crate) fn world_of<'a>(limits: impl IntoIterator<Item = (&'a str, LimitSpec)>) -> World {
+    let mut world = World::new(1, 0, 1);
+    for (name, spec) in limits {
+        world.server.create_limit(limit(name), spec);
+    }
+    world.settle(1);
+    world
+}
+
+/// Creates a pod or claim, one second after the previous one.
+pub(crate) fn create(world: &mut World, mut view: RequestView) -> Uid {
+    world.server.clock.0 += 1_000_000;
+    view.arrival = world.server.clock;
+    world.server.put_pod(view).uid
+}
+
+/// Creates a pod in `namespace` that requests slots of limits in `ns`.
+pub(crate) fn submit(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
+    let mut view = pod(name, slots);
+    view.namespace = namespace.into();
+    create(world, view)
+}
+
+/// Terminates a pod as its kubelet would, or releases a claim as its holder would.
+pub(crate) fn terminate(world: &mut World, uid: &Uid) {
+    let mut view = world.server.pods[uid].clone();
+    match &view.claim {
+        Some(claim) if claim.release => {}
+        Some(_) => world.server.release_claim(uid),
+        None if view.progress.phase == PodPhase::Terminal => {}
+        None => {
+            view.node.get_or_insert("node-1".into());
+            view.progress = Progress {
+                phase: PodPhase::Terminal,
+                containers: Containers::AllTerminated,
+                by_pod_gc: false,
+            };
+            world.server.put_pod(view);
+        }
+    }
+}
+
+/// Returns the pod with its annotations and parsed request changed to `slots`.
+pub(crate) fn edited(view: RequestView, slots: &str) -> RequestView {
+    RequestView {
+        ask: pod("x", slots).ask,
+        text: Arc::new(RequestText {
+            slots: Some(slots.into()),
+            attempt: view.text.attempt.clone(),
+            ..RequestText::default()
+        }),
+        ..view
+    }
+}
+
+/// Adds a limit or lock to a request.
+pub(crate) fn add_mention(wants: &mut ParsedRequest, limit: LimitKey, amount: Amount) {
+    let more = Mention { limit, amount };
+    wants.mentions = wants.mentions.iter().cloned().chain([more]).collect();
+}
+
+/// Edits the spec of a limit.
+pub(crate) fn edit(world: &mut World, name: &str, edit: impl FnOnce(&mut LimitSpec)) {
+    world.server.edit_spec(&limit(name), edit);
+}
+
+/// Releases a holder of a limit, as an operator would.
+pub(crate) fn operator_release(world: &mut World, name: &str, uid: &Uid) {
+    world.server.touch_limit(&limit(name), [uid.clone()]);
+}
+
+pub(crate) fn is_gate_open(world: &World, uid: &Uid) -> bool {
+    world.server.pods[uid].is_gate_open()
+}
+
+pub(crate) fn has_terminated(world: &World, uid: &Uid) -> bool {
+    world.server.pods[uid].progress.phase == PodPhase::Terminal
+}
+
+/// Returns the state of a request in the first controller.
+pub(crate) fn state(world: &World, uid: &Uid) -> Option<RequestState> {
+    world.controllers[0].ledger.request_state(uid)
+}
+
+pub(crate) fn status<'a>(world: &'a World, name: &str) -> &'a LimitState {
+    world.server.limits[&limit(name)].status.read().unwrap()
+}
+
+/// Returns the names of a limit's holders.
+pub(crate) fn holders(world: &World, name: &str) -> Vec<String> {
+    let entries = status(world, name).entries();
+    entries.map(|it| it.name.to_string()).collect()
+}
+
+/// Returns a ledger that is not the leader.
+pub(crate) fn follower() -> Ledger {
+    Ledger::new(super::options("p"))
+}

@@ -1,0 +1,135 @@
+//! Selects the API server and namespace, following kubectl's rules.
+//!
+//! In order of precedence:
+//!
+//! - kubeconfig: `--kubeconfig`, `KUBECONFIG`, `~/.kube/config`, the in-cluster configuration
+//! - context: `--context`, the current context
+//! - namespace: `--namespace`, the context's namespace, `default`
+
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use kube::Client;
+use kube::api::{Api, ApiResource};
+use kube::config::Config;
+
+use super::kuberc;
+use crate::cli::args::Namespace;
+use crate::cli::error::CliError;
+use crate::client::{self, ServerClock};
+use crate::controller::lists::Listable;
+
+/// The timeout for the start of a response. A healthy server responds within a second, and an
+/// unresponsive one must not hang a script.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The connect timeout, and the idle timeout within a response.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Options that select the API server.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(next_help_heading = "Server")]
+pub(in crate::cli) struct Connection {
+    /// Path to the kubeconfig file. Defaults to KUBECONFIG, or else ~/.kube/config.
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+    /// Name of the kubeconfig context. Defaults to the current context.
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
+    /// The loaded configuration. Cached because the kubeconfig may be a pipe, which can be read
+    /// only once.
+    #[arg(skip)]
+    config: OnceLock<Config>,
+}
+
+/// Options that select the API server and the namespace.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Server")]
+pub(in crate::cli) struct Scope {
+    #[command(flatten)]
+    connection: Connection,
+    /// Namespace. Defaults to the namespace of the context.
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<Namespace>,
+}
+
+/// An open connection and the current namespace.
+pub(in crate::cli) struct Server {
+    pub(in crate::cli) client: Client,
+    pub(in crate::cli) clock: ServerClock,
+    pub(in crate::cli) namespace: String,
+}
+
+/// Returns the API handle for a kind, in a namespace or cluster-wide.
+pub(in crate::cli) fn api<K: Listable>(
+    client: &Client,
+    resource: &ApiResource,
+    namespace: Option<&str>,
+) -> Api<K> {
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, resource),
+        None => Api::all_with(client.clone(), resource),
+    }
+}
+
+impl Connection {
+    pub(in crate::cli) async fn open(&self) -> Result<(Client, ServerClock), CliError> {
+        let mut config = self.config().await?;
+        // Longer than the response timeout, so that its more helpful error is reported first.
+        config.connect_timeout = Some(READ_TIMEOUT);
+        config.read_timeout = Some(READ_TIMEOUT);
+        config.reset_reader_on_write = true;
+        Ok(client::connect_within(config, RESPONSE_TIMEOUT).await?)
+    }
+
+    async fn config(&self) -> Result<Config, CliError> {
+        if let Some(config) = self.config.get() {
+            return Ok(config.clone());
+        }
+        let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
+        let config = client::configuration_of(file, context).await?;
+        if let Some(plugin) = client::plugin_of(&config) {
+            kuberc::check_plugin(plugin)?;
+        }
+        Ok(self.config.get_or_init(|| config).clone())
+    }
+}
+
+impl Scope {
+    /// Returns the configuration and the current namespace, for callers that open their own
+    /// connections.
+    pub(in crate::cli) async fn config(&self) -> Result<(Config, String), CliError> {
+        let config = self.connection.config().await?;
+        let namespace = self
+            .effective_namespace(&config.default_namespace)
+            .to_owned();
+        Ok((config, namespace))
+    }
+
+    pub(in crate::cli) async fn open(&self) -> Result<Server, CliError> {
+        let (client, clock) = self.connection.open().await?;
+        let namespace = self
+            .effective_namespace(client.default_namespace())
+            .to_owned();
+        Ok(Server {
+            namespace,
+            client,
+            clock,
+        })
+    }
+
+    /// Returns the namespace given on the command line, if any.
+    pub(in crate::cli) fn explicit_namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
+    }
+
+    /// Returns the effective namespace. An empty context namespace means `default`, never all
+    /// namespaces.
+    fn effective_namespace<'a>(&'a self, context_namespace: &'a str) -> &'a str {
+        match (&self.namespace, context_namespace) {
+            (Some(namespace), _) => namespace,
+            (None, "") => "default",
+            (None, context_namespace) => context_namespace,
+        }
+    }
+}

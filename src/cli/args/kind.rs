@@ -1,0 +1,43 @@
+//! Command-line names of the kinds that KEY can refer to: limits and locks.
+
+use kube::api::ApiResource;
+
+use crate::api::{ConcurrencyLimit, Lock, names};
+use crate::ledger::LimitKind;
+
+/// Both kinds, in display order.
+pub(in crate::cli) const ALL: [LimitKind; 2] = [LimitKind::Limit, LimitKind::Lock];
+
+/// Returns the short command-line name of a kind.
+pub(in crate::cli) fn short(kind: LimitKind) -> &'static str {
+    match kind {
+        LimitKind::Limit => "climit",
+        LimitKind::Lock => "lock",
+    }
+}
+
+pub(in crate::cli) fn resource(kind: LimitKind) -> ApiResource {
+    match kind {
+        LimitKind::Limit => ApiResource::erase::<ConcurrencyLimit>(&()),
+        LimitKind::Lock => ApiResource::erase::<Lock>(&()),
+    }
+}
+
+/// Parses the name of a kind.
+pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
+    let mut kinds = ALL.into_iter();
+    kinds.find(|kind| matches_kind(input, &resource(*kind).kind, names::GROUP, short(*kind)))
+}
+
+/// Returns whether `input` refers to the kind with this name, API group and short name.
+///
+/// Like kubectl, ignores case and accepts the plural and a group suffix, as in `deployment.apps`
+/// and `jobs.v1.batch`.
+pub(in crate::cli) fn matches_kind(input: &str, name: &str, group: &str, short: &str) -> bool {
+    let (input, name) = (input.to_lowercase(), name.to_lowercase());
+    let (input, rest) = input.split_once('.').unwrap_or((input.as_str(), group));
+    let is_version = |it: &str| it.starts_with('v') && it.ends_with('.');
+    let version = rest.strip_suffix(group);
+    version.is_some_and(|it| it.is_empty() || is_version(it))
+        && (input == short || input.strip_suffix('s').unwrap_or(input) == name)
+}

@@ -1,0 +1,16 @@
+//! Arguments that several subcommands share, and the API server connection that they select.
+//!
+//! - [`connection`]: the server and namespace, by kubectl's rules.
+//! - `kuberc`: the allowlist of credential plugins.
+//! - [`kind`], [`target`]: a limit or lock as an argument.
+//! - [`names`]: validated names of namespaces, objects and labels.
+
+pub(super) mod connection;
+pub(super) mod kind;
+mod kuberc;
+pub(super) mod names;
+pub(super) mod target;
+
+pub(super) use connection::{Connection, Scope, Server};
+pub(super) use names::{Namespace, ObjectName, namespaces_exist};
+pub(super) use target::TargetArgs;

@@ -1,0 +1,290 @@
+//! `sluice acquire`: holds slots and locks on behalf of a script.
+//!
+//! The command spawns a keeper process in a new session, which acquires the slots and renews them
+//! after this command has exited. The keeper runs until `sluice release --claim`, or until the
+//! script (`--parent`) and the programs it started have exited.
+
+mod ipc;
+mod keeper;
+pub(in crate::cli) mod owner;
+mod parent;
+mod programs;
+pub(in crate::cli) mod watcher;
+
+use std::io::Write as _;
+use std::process::{Child, Command, Stdio};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::cli::commands::run::RunOptions;
+use crate::cli::commands::run::guardian::current_exe_command;
+use crate::cli::commands::run::ipc::messages;
+use crate::cli::commands::run::processes::Process;
+use crate::cli::commands::run::progress::interrupted;
+use crate::cli::commands::run::request_args::{self, RequestArgs};
+use crate::cli::commands::run::signals::Signals;
+use crate::cli::commands::run::warnings;
+use crate::cli::error::{CliError, with_exit_code};
+use crate::cli::exit;
+use crate::cli::output::{self, Format, Output};
+use ipc::KeeperMessage;
+pub(in crate::cli) use keeper::{NAME, run as keep};
+use parent::Parent;
+
+/// Arguments of `sluice acquire`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = format!("\
+Examples:
+  sluice acquire --parent $$ --slots matlab -o json
+
+  claim=$(sluice acquire --parent $$ --slots matlab=2 --timeout 10m) || exit
+  ./work.sh
+  sluice release --claim \"$claim\"
+
+  vars=$(sluice acquire --parent $$ --lock deploy-db --export) || exit
+  eval \"$vars\"
+  ./deploy.sh --fence \"$SLUICE_LOCK_TOKENS\"
+  sluice release --claim \"$SLUICE_CLAIM\"
+
+`|| exit` stops the script if the slots were not acquired. Keep the assignment on a separate line:
+with `eval \"$(sluice acquire ...)\"` or `export claim=$(sluice acquire ...)`, the shell continues
+even if the command fails.
+
+A background process renews the slots until you run `sluice release`, which frees them immediately,
+even if programs are still running.
+
+If PID exits or is killed without releasing, the slots stay held until the programs it started after
+`sluice acquire` have also exited (Linux only). Programs in a separate session (`setsid`) do not
+count. A program started in the last half second before PID exits may be missed, or count for only
+one lease; use --export to prevent this. An EXIT trap is not needed. If you use one, call `wait`
+before `sluice release`, because the trap also runs when the script is killed while a program is
+still running.
+
+If the slots are lost or the background process is killed, PID and its programs receive SIGTERM. In
+an interactive shell and on macOS, only programs started after `sluice acquire` receive it; on
+macOS, their parent must still be running. PID 1 of a container receives it only if it traps the
+signal. Programs that ignore SIGTERM or run in a separate session keep running without the slots;
+use `sluice run` to stop those too. Programs running as another user (`sudo`) cannot be stopped.
+
+Child scripts inherit SLUICE_CLAIM, but `sluice release --claim \"$SLUICE_CLAIM\"` has no effect in
+them. To release the claim from a child script, pass the name to it as an argument, or use
+`sluice release claim/NAME`.
+
+{}", exit::HELP_WITHOUT_COMMAND))]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    request: RequestArgs,
+    /// Process that holds the slots; in a shell, use $$. The slots are released once it and its
+    /// programs have exited.
+    #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
+    parent: i32,
+    /// Action to take on that process and its descendants if the slots are lost.
+    #[arg(long, value_enum, default_value_t)]
+    on_loss: OnLoss,
+    /// Print shell commands that export SLUICE_CLAIM, SLUICE_TOKENS and SLUICE_LOCK_TOKENS. On
+    /// failure, print a command that fails with the same exit code.
+    #[arg(long, conflicts_with = "format")]
+    export: bool,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    options: RunOptions,
+}
+
+/// The action to take on a process that has lost its slots.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+enum OnLoss {
+    /// Send SIGTERM.
+    #[default]
+    Term,
+    /// Do nothing. The process can check its status with `sluice why claim/NAME`.
+    Nothing,
+}
+
+/// The result of a successful acquisition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Acquired {
+    /// Name of the claim.
+    claim: String,
+    /// Namespace of the claim.
+    namespace: String,
+    /// Fencing tokens of limits, such as `db=1795255800000042`.
+    tokens: String,
+    /// Fencing tokens of locks.
+    lock_tokens: String,
+    /// ID of the background process that renews the claim.
+    keeper: u32,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
+    let export = arguments.export;
+    let result = acquire(arguments).await;
+    if let Some(error) = result.as_ref().err().filter(|_| export) {
+        output::print(&failing_command(error.code()))?;
+    }
+    result
+}
+
+/// Returns a shell command that fails with `code`, so that a script under `set -e` stops when it
+/// evaluates the output.
+fn failing_command(code: u8) -> String {
+    format!("(exit {code})\n")
+}
+
+/// Handles an argument parsing error. With `--export` the output is evaluated by a shell, so this
+/// prints a command that fails.
+pub(in crate::cli) fn on_usage_error() {
+    if std::env::args_os().any(|it| it == "--export") {
+        // If stdout is closed, no shell is reading it.
+        let _ = output::print(&failing_command(exit::USAGE));
+    }
+}
+
+async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
+    warn_if_unsignallable(&arguments);
+    arguments.request.validate("")?;
+    let message = match Parent::of(arguments.parent) {
+        None => Some("no such process"),
+        Some(parent) if parent.is_host_init() => Some("the host's init process cannot hold slots"),
+        Some(_) => None,
+    };
+    if let Some(message) = message {
+        return Err(CliError::Usage(format!(
+            "--parent {}: {message}; in a shell, use --parent $$",
+            arguments.parent
+        )));
+    }
+    let mut signals = Signals::listen()?;
+    let mut keeper = KeeperProcess::start()?;
+    let quiet = arguments.options.quiet;
+    let acquired = match keeper.wait_for_grant(&mut signals, quiet).await {
+        Ok(acquired) => acquired,
+        Err(error) => {
+            keeper.cancel().await;
+            return Err(error.unless_quiet(quiet));
+        }
+    };
+    print_acquired(&acquired, &arguments.output, arguments.export)?;
+    keeper.detach()?;
+    Ok(0)
+}
+
+/// Warns if the parent runs as another user and so cannot be stopped when the slots are lost.
+fn warn_if_unsignallable(arguments: &Arguments) {
+    let parent = Parent::of(arguments.parent).filter(Parent::is_unsignallable);
+    if parent.is_some() && arguments.on_loss == OnLoss::Term && !arguments.options.quiet {
+        output::print_stderr(format_args!(
+            "{} runs as another user and cannot be stopped by Sluice: if the slots are lost, it keeps running while others hold them",
+            Process::describe(arguments.parent)
+        ));
+    }
+}
+
+fn print_acquired(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliError> {
+    if export {
+        let line = |name: &str, value: &str| format!("export {name}='{value}'\n");
+        let text = [
+            line("SLUICE_CLAIM", &acquired.claim),
+            line("SLUICE_TOKENS", &acquired.tokens),
+            line("SLUICE_LOCK_TOKENS", &acquired.lock_tokens),
+        ];
+        return output::print(&text.concat());
+    }
+    if output.format == Format::Table {
+        return output::print_line(&acquired.claim);
+    }
+    output.one(acquired, String::new)
+}
+
+/// A handle to the keeper process.
+struct KeeperProcess {
+    child: Child,
+    receiver: tokio::sync::mpsc::Receiver<KeeperMessage>,
+}
+
+/// Capacity of the channel for keeper messages.
+const CHANNEL_CAPACITY: usize = 16;
+
+impl KeeperProcess {
+    /// Spawns a keeper with the same arguments as this process.
+    fn start() -> Result<Self, CliError> {
+        let failed = |source: std::io::Error| {
+            let message = format!("failed to start the background process: {source}");
+            with_exit_code(exit::FAILED, message)
+        };
+        let mut command: Command = current_exe_command();
+        // Skip the program name and `acquire`.
+        let arguments = std::env::args_os().skip(2);
+        let mut child = command
+            .arg(NAME)
+            .args(arguments)
+            .env(owner::VARIABLE, owner::caller())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            // The keeper outlives this command. If it inherited stderr, a reader would not see EOF
+            // until the keeper exits.
+            .stderr(Stdio::null())
+            .spawn()
+            .map_err(failed)?;
+        let output = child.stdout.take();
+        let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
+        let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);
+        std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
+        Ok(Self { child, receiver })
+    }
+
+    /// Waits for the grant, printing why the request is still waiting.
+    async fn wait_for_grant(
+        &mut self,
+        signals: &mut Signals,
+        quiet: bool,
+    ) -> Result<Acquired, CliError> {
+        loop {
+            let line = tokio::select! {
+                line = self.receiver.recv() => line,
+                signal = signals.next_terminating() => return Err(interrupted(signal, "")),
+            };
+            match line {
+                Some(KeeperMessage::Waiting(_)) if quiet => {}
+                Some(KeeperMessage::Waiting(reason)) => output::print_stderr(reason),
+                Some(KeeperMessage::Warning(warning)) => warnings::print(&warning),
+                Some(KeeperMessage::Granted(acquired)) => return Ok(acquired),
+                Some(KeeperMessage::Failed { code, message }) => {
+                    return Err(with_exit_code(code, message));
+                }
+                None => {
+                    let why = "the background process exited unexpectedly; no slots are held";
+                    return Err(with_exit_code(exit::FAILED, why));
+                }
+            }
+        }
+    }
+
+    /// Instructs the keeper to keep holding the slots after this process exits.
+    fn detach(mut self) -> Result<(), CliError> {
+        let input = self.child.stdin.as_mut();
+        let written = input.map(|it| it.write_all(b"keep\n").and_then(|()| it.flush()));
+        match written {
+            Some(Ok(())) => Ok(()),
+            _ => {
+                let message = "the background process exited; its slots are released";
+                Err(with_exit_code(exit::FAILED, message))
+            }
+        }
+    }
+
+    /// Instructs the keeper to release its slots, and waits for it to exit.
+    async fn cancel(mut self) {
+        drop(self.child.stdin.take());
+        let exited = tokio::task::spawn_blocking(move || self.child.wait());
+        // The keeper's exit status does not matter.
+        let _ = exited.await;
+    }
+}
+
+/// Returns the default holder description: the host and the script's process ID and name.
+fn default_holder(parent: i32) -> String {
+    request_args::default_holder(&Process::describe(parent))
+}

@@ -1,0 +1,222 @@
+//! Checks admission by creating two pods in dry-run mode: one with a valid request and one with an
+//! invalid request.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::Error;
+use kube::api::{Api, PostParams};
+use serde_json::json;
+
+use super::deployment::Release;
+use super::preflight::{LEGACY_MANIFEST, MANIFEST};
+use super::{CheckContext, Finding};
+use crate::api::names;
+use crate::cli::api_error;
+
+/// Advice for clusters whose API servers cannot reach the webhook at its default address.
+pub(super) const WEBHOOK_VALUES: &str = "on EKS with Fargate, set the chart's webhook.port=9443; with an overlay network, also set controller.hostNetwork=true";
+
+/// Checks that a pod that requests slots gets the gate and the label, and that an invalid request is denied.
+pub(super) async fn check(context: &CheckContext, release: Option<&Release>) -> [Finding; 2] {
+    let served = release.map(Release::namespaces).unwrap_or_default();
+    let namespace = served.first().map_or("default", String::as_str);
+    let mechanism = release.map_or("", Release::gate_mechanism);
+    let port = release.and_then(Release::webhook_port);
+    [
+        evaluate_gates(
+            namespace,
+            mechanism,
+            port,
+            create_dry_run(context, namespace, "gpu").await,
+        ),
+        evaluate_guards(create_dry_run(context, namespace, "not a key").await),
+    ]
+}
+
+/// Creates a pod in dry-run mode. The pod meets the `restricted` Pod Security Standard and sets the
+/// resource requests and limits that quotas require.
+async fn create_dry_run(
+    context: &CheckContext,
+    namespace: &str,
+    slots: &str,
+) -> Result<Pod, Error> {
+    let resources = json!({"cpu": "1m", "memory": "1Mi"});
+    let pod = json!({
+        "metadata": {"generateName": "sluice-check-", "annotations": {(names::SLOTS): slots}},
+        "spec": {
+            "automountServiceAccountToken": false,
+            "securityContext": {"runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}},
+            "containers": [{
+                "name": "none", "image": "none", "resources": {"requests": resources, "limits": resources},
+                "securityContext": {"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}},
+            }],
+        },
+    });
+    let pod: Pod = serde_json::from_value(pod).map_err(Error::SerdeError)?;
+    let params = PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    };
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
+    pods.create(&params, &pod).await
+}
+
+fn evaluate_gates(
+    namespace: &str,
+    mechanism: &str,
+    port: Option<u16>,
+    response: Result<Pod, Error>,
+) -> Finding {
+    let check = "admission";
+    let install = format!(
+        "install the chart with admission.policy=auto; without Helm, apply {MANIFEST}, or {LEGACY_MANIFEST} before Kubernetes 1.36"
+    );
+    match response {
+        Ok(pod) if is_gated(&pod) => Finding::ok(
+            check,
+            format!(
+                "pods that request slots are gated{mechanism} (dry run in namespace {namespace})"
+            ),
+        ),
+        Ok(_) => Finding::failed(
+            check,
+            format!(
+                "pods that request slots are created without a gate in namespace {namespace} and would start immediately"
+            ),
+            install,
+        ),
+        Err(Error::Api(status)) if status.message.contains("failed calling webhook") => {
+            let port =
+                port.map_or_else(|| "the webhook port".to_owned(), |it| format!("port {it}"));
+            Finding::failed(
+                check,
+                status.message.clone(),
+                format!(
+                    "pods that request slots are denied until a controller is ready and API servers reach {port} of its pods (NetworkPolicy, firewall); {WEBHOOK_VALUES}"
+                ),
+            )
+        }
+        Err(Error::Api(status)) if is_missing_gate_denial(&status.message) => {
+            let found = "nothing adds the scheduling gate, so pods that do not set it themselves are denied";
+            Finding::failed(check, found, install)
+        }
+        Err(error) => Finding::from_error(check, &error),
+    }
+}
+
+fn evaluate_guards(response: Result<Pod, Error>) -> Finding {
+    let check = "guards";
+    match response {
+        Ok(_) => Finding::failed(
+            check,
+            "malformed requests are not denied, and users with permission to edit pods can take slots",
+            "install the chart with admission.guards=true",
+        ),
+        Err(Error::Api(status)) if status.message.contains("ValidatingAdmissionPolicy") => {
+            Finding::ok(check, "malformed requests are denied")
+        }
+        // The `admission` check already reports this error as a failure.
+        Err(error) => Finding {
+            result: super::CheckStatus::Unknown,
+            ..Finding::ok(check, api_error::describe(&error))
+        },
+    }
+}
+
+/// Returns whether the chart's `<release>-request` policy denied the pod because it has no scheduling gate.
+///
+/// All validations of that policy have the same status code and reason. The one for the gate is the only one that names the
+/// field `schedulingGates`, in every version of the chart.
+fn is_missing_gate_denial(message: &str) -> bool {
+    let policy = message
+        .split_once("ValidatingAdmissionPolicy '")
+        .and_then(|(_, rest)| rest.split_once('\''));
+    policy
+        .is_some_and(|(name, rest)| name.ends_with("-request") && rest.contains("schedulingGates"))
+}
+
+fn is_gated(pod: &Pod) -> bool {
+    let gates = pod.spec.iter().flat_map(|it| &it.scheduling_gates);
+    let gated = gates.flatten().any(|it| it.name == names::GATE);
+    let labels = pod.metadata.labels.iter().flatten();
+    gated && labels.into_iter().any(|(key, _)| key == names::MANAGED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::CheckStatus;
+    use super::*;
+
+    fn forbidden(message: &str) -> Result<Pod, Error> {
+        let status = json!({"code": 403, "message": message, "reason": "Forbidden"});
+        Err(Error::Api(serde_json::from_value(status).unwrap()))
+    }
+
+    fn denied(policy: &str, cause: &str) -> Result<Pod, Error> {
+        let message = format!(
+            "pods \"p\" is forbidden: ValidatingAdmissionPolicy '{policy}' with binding '{policy}' denied request: {cause}"
+        );
+        let status = json!({"code": 422, "message": message, "reason": "Invalid"});
+        Err(Error::Api(serde_json::from_value(status).unwrap()))
+    }
+
+    #[test]
+    fn other_denials_are_reported_verbatim() {
+        for (policy, cause) in [
+            ("sluice-request", "the label sluice.dev/managed is missing"),
+            ("site-rules", "schedulingGates are not allowed"),
+        ] {
+            let finding = evaluate_gates("default", "", None, denied(policy, cause));
+            assert_eq!(
+                (finding.result, finding.remedy),
+                (CheckStatus::Failed, None)
+            );
+            assert!(finding.found.ends_with(cause), "{}", finding.found);
+        }
+    }
+
+    fn pod(labels: &str) -> Result<Pod, Error> {
+        let gates = json!([{"name": "sluice.dev/slots"}]);
+        let pod = json!({"metadata": {"labels": {labels: "true"}}, "spec": {"containers": [], "schedulingGates": gates}});
+        Ok(serde_json::from_value(pod).unwrap())
+    }
+
+    #[test]
+    fn each_answer_of_the_server_leads_to_its_verdict() {
+        let webhook = "Internal error occurred: failed calling webhook \"gate.sluice.dev\"";
+        for (response, result, remedy) in [
+            (pod("sluice.dev/managed"), CheckStatus::Ok, ""),
+            (pod("app"), CheckStatus::Failed, "admission.policy=auto"),
+            (
+                Ok(Pod::default()),
+                CheckStatus::Failed,
+                "admission.policy=auto",
+            ),
+            (forbidden(webhook), CheckStatus::Failed, "port 9443"),
+            (
+                forbidden(webhook),
+                CheckStatus::Failed,
+                "controller.hostNetwork",
+            ),
+            (
+                denied("ops-sluice-request", "… schedulingGates: …"),
+                CheckStatus::Failed,
+                "=auto",
+            ),
+            (forbidden("pods is forbidden"), CheckStatus::Unknown, ""),
+        ] {
+            let finding = evaluate_gates("default", "", Some(9443), response);
+            assert_eq!(finding.result, result, "{finding:?}");
+            assert!(finding.remedy.unwrap_or_default().contains(remedy));
+        }
+        for (response, result) in [
+            (
+                forbidden("ValidatingAdmissionPolicy 'sluice-request' …"),
+                CheckStatus::Ok,
+            ),
+            (Ok(Pod::default()), CheckStatus::Failed),
+            (forbidden("pods is forbidden"), CheckStatus::Unknown),
+        ] {
+            assert_eq!(evaluate_guards(response).result, result);
+        }
+    }
+}

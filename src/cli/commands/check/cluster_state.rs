@@ -1,0 +1,362 @@
+//! Checks cluster state: the CRDs, quarantined limits, and running pods that no limit counts.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::ResourceExt as _;
+use kube::api::{Api, DynamicObject, ListParams};
+
+use super::{CheckContext, Finding};
+use crate::api::{self, names, served};
+use crate::cli::error::CliError;
+use crate::cli::objects::list_pages;
+use crate::cli::output::format;
+use crate::cli::query::controller_health::{
+    ControllerHealth, Controllers, ungate_command, unserved_message,
+};
+use crate::cli::query::snapshot::{self, Snapshot};
+use crate::cli::query::{limits, pods, request};
+use crate::ledger::{HolderKind, LimitObject, Micros, RequestView, Uid};
+
+/// The version of this binary, and of the CRDs in the matching chart.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The label that holds the chart version.
+const VERSION_LABEL: &str = "app.kubernetes.io/version";
+/// The message for a cluster without uncounted pods.
+const COUNTED: &str = "all pods that request slots or locks are counted";
+/// The maximum number of names listed in a message. The rest are only counted.
+const NAMED_MAX: usize = 3;
+
+/// Checks that the CRDs are served and match the version of this binary.
+pub(super) async fn crds(context: &CheckContext) -> Finding {
+    let crds: Api<CustomResourceDefinition> = Api::all(context.client.clone());
+    let mut versions = BTreeSet::new();
+    let mut missing = Vec::new();
+    for ours in api::all_crds() {
+        let name = ours.name_any();
+        let found = match crds.get_opt(&name).await {
+            Ok(Some(found)) => found,
+            Ok(None) => {
+                let remedy = "install the chart with crds.install=true";
+                return Finding::failed("crds", format!("{name} does not exist"), remedy);
+            }
+            Err(error) => return Finding::from_error("crds", &error),
+        };
+        let conditions = found.status.iter().flat_map(|it| &it.conditions).flatten();
+        let mut established = conditions.filter(|it| it.type_ == "Established");
+        if !established.any(|it| it.status == "True") {
+            let remedy = format!("run `kubectl describe crd {name}` for details");
+            return Finding::failed("crds", format!("{name} is not served"), remedy);
+        }
+        versions.extend(found.labels().get(VERSION_LABEL).cloned());
+        let [ours, found] = [&ours, &found].map(|it| serde_json::to_value(it).unwrap_or_default());
+        missing.push(served::crd_lacks(&ours, &found));
+    }
+    missing.retain(|it| !it.is_empty());
+    if !missing.is_empty() {
+        let found = format!("older than this CLI; missing {}", missing.join(", "));
+        let remedy = "apply the CRDs that match the controller's version; `sluice crds` prints those of this CLI";
+        return Finding::warning("crds", found, remedy);
+    }
+    let versions: Vec<String> = versions.into_iter().collect();
+    match &versions[..] {
+        [] => Finding::ok("crds", "served, version unknown"),
+        [version] if version == VERSION => {
+            Finding::ok("crds", format!("served, version {version}"))
+        }
+        others => Finding::warning(
+            "crds",
+            format!(
+                "served, version {}; this CLI is version {VERSION}",
+                others.join(" and ")
+            ),
+            "use the same version of the CLI and the chart",
+        ),
+    }
+}
+
+/// Finds quarantined limits and locks, CRDs that are too old for the controller, pods waiting in
+/// unserved namespaces, and running pods that no limit counts.
+pub(super) async fn limits_and_pods(context: &CheckContext) -> Vec<Finding> {
+    let found = match limits::list_both(&context.client, &context.clock, None).await {
+        Ok(found) => found,
+        Err(error) => return vec![read_failure("limits", &error)],
+    };
+    let mut holders = BTreeSet::new();
+    for status in found.iter().filter_map(|it| it.status.read()) {
+        holders.extend(status.entries().map(|it| it.uid.clone()));
+    }
+    let (limits, unguarded) = (limits(&found), found.iter().find_map(unguarded));
+    let mut findings = vec![limits];
+    findings.extend(super::holders::awaiting_proof(context, &found).await);
+    findings.extend(pods(context, found, &holders).await);
+    findings.extend(unguarded);
+    findings
+}
+
+fn read_failure(check: &'static str, error: &CliError) -> Finding {
+    match error {
+        CliError::Server { source, .. } => Finding::from_error(check, source),
+        other => Finding::failed(check, other.to_string(), "run the command again"),
+    }
+}
+
+fn limits(limits: &[LimitObject]) -> Finding {
+    let quarantined: Vec<String> = limits
+        .iter()
+        .filter(|limit| is_quarantined(limit))
+        .map(|limit| format!("{}/{}", limit.key.namespace, limit.key.short()))
+        .collect();
+    if quarantined.is_empty() {
+        let found = format!(
+            "{}, none quarantined",
+            format::limits_and_locks(limits.len())
+        );
+        return Finding::ok("limits", found);
+    }
+    Finding::failed(
+        "limits",
+        format!(
+            "quarantined and not granting: {}",
+            join_truncated(&quarantined)
+        ),
+        "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine",
+    )
+}
+
+fn is_quarantined(limit: &LimitObject) -> bool {
+    // A limit with an unparsable status grants nothing.
+    limit.status.read().is_none_or(|status| {
+        let condition = status.conditions.get("Quarantined");
+        condition.is_some_and(|it| it.holds)
+    })
+}
+
+/// Reports the controller's `Unguarded` condition: outdated CRDs or a missing policy.
+///
+/// The dry run cannot detect every missing policy, because it exercises only the one that denies
+/// malformed requests.
+fn unguarded(limit: &LimitObject) -> Option<Finding> {
+    let condition = limit.status.read()?.conditions.get("Unguarded")?;
+    let (check, remedy) = match &*condition.reason {
+        _ if !condition.holds => return None,
+        "CrdsOutdated" => (
+            "crds",
+            "apply the CRDs that match the controller's version; `sluice crds` of that version prints them",
+        ),
+        _ => (
+            "policies",
+            "reinstall the policies: run `helm upgrade` with your values, or apply `install.yaml`",
+        ),
+    };
+    Some(Finding::failed(
+        check,
+        condition.message.to_string(),
+        remedy,
+    ))
+}
+
+async fn pods(
+    context: &CheckContext,
+    found: Vec<LimitObject>,
+    holders: &BTreeSet<Uid>,
+) -> Vec<Finding> {
+    let live = ListParams::default().fields("status.phase!=Succeeded,status.phase!=Failed");
+    let controllers = Controllers::read(&context.client, &context.clock).await;
+    let (mut uncounted, mut unserved) = (Vec::new(), BTreeSet::new());
+    let api = request::api(&context.client, HolderKind::Pod, None);
+    let listed = list_pages(&api, "pods", live, |pod| {
+        let namespace = pod.namespace().unwrap_or_default();
+        if controllers.health_of(&namespace) == ControllerHealth::Unserved {
+            // Ungated pods in an unserved namespace start immediately and are not counted, as
+            // documented in operations.md.
+            if is_gated(&pod) {
+                unserved.insert(namespace);
+            }
+        } else if is_uncounted(&pod, holders)
+            && let Ok(pod) = pods::read(&pod, None)
+        {
+            uncounted.push(pod.view);
+        }
+    });
+    let counted = match listed.await {
+        Err(error) => read_failure("pods", &error),
+        Ok(()) if uncounted.is_empty() && !unserved.is_empty() => {
+            return vec![gated_in_unserved(&unserved)];
+        }
+        Ok(()) if uncounted.is_empty() => Finding::ok("pods", COUNTED),
+        Ok(()) => {
+            // Without the labels, namespace selectors match nothing.
+            let labels = snapshot::labels(&context.client).await.unwrap_or_default();
+            let now = Micros(context.clock.micros());
+            let snapshot = Snapshot::of(found, uncounted.clone(), labels, now);
+            bypassed_admission(&snapshot, &uncounted)
+        }
+    };
+    let unserved = (!unserved.is_empty()).then(|| gated_in_unserved(&unserved));
+    unserved.into_iter().chain([counted]).collect()
+}
+
+/// Reports gated pods in namespaces that no controller serves.
+fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
+    let names: Vec<&str> = namespaces.iter().map(String::as_str).collect();
+    Finding::failed(
+        "pods",
+        format!(
+            "gated pods cannot start: {}",
+            unserved_message(&names.join(", "))
+        ),
+        format!(
+            "run `{}` to start them without slots",
+            ungate_command(&names.join(","))
+        ),
+    )
+}
+
+/// Reports pods that bypassed admission, separating those that a controller will count from those
+/// that it cannot.
+fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
+    const CAUSE: &str =
+        "they were created while the admission policies were missing, or their gates were removed";
+    let (mut soon, mut never) = (Vec::new(), Vec::new());
+    for pod in pods {
+        let name = format!("{}/{}", pod.namespace, pod.name);
+        let uncounted = snapshot.ledger.uncounted(&pod.uid).unwrap_or_default();
+        match uncounted.never {
+            Some(cause) => never.push(format!("{name} ({})", cause.reason())),
+            None if !uncounted.soon.is_empty() => soon.push(name),
+            // A disabled limit counts no holders.
+            None => {}
+        }
+    }
+    if soon.is_empty() && never.is_empty() {
+        return Finding::ok("pods", COUNTED);
+    }
+    let more = "run `sluice why POD -n NAMESPACE` for details";
+    if never.is_empty() {
+        return Finding::warning(
+            "pods",
+            format!("running without being counted: {}", join_truncated(&soon)),
+            format!("{CAUSE}; a controller will count them within ten minutes; {more}"),
+        );
+    }
+    let mut found = format!(
+        "running without slots and cannot be counted as configured: {}",
+        join_truncated(&never)
+    );
+    if !soon.is_empty() {
+        found.push_str(&format!(
+            "; will be counted within ten minutes: {}",
+            join_truncated(&soon)
+        ));
+    }
+    let remedy = format!("{CAUSE}; delete them or change their requests; {more}");
+    Finding::warning("pods", found, remedy)
+}
+
+/// Returns whether a pod requests slots or locks and is ungated, although no grant is recorded in a
+/// limit or on the pod.
+fn is_uncounted(pod: &DynamicObject, holders: &BTreeSet<Uid>) -> bool {
+    let annotations = pod.annotations();
+    let requests = [names::SLOTS, names::LOCKS]
+        .iter()
+        .any(|it| annotations.contains_key(*it));
+    let mirror = annotations.contains_key("kubernetes.io/config.mirror");
+    if !requests || mirror || annotations.contains_key(names::GRANTED) {
+        return false;
+    }
+    let uid = pod.uid().unwrap_or_default();
+    !is_gated(pod) && !holders.contains(&Uid::from(uid.as_str()))
+}
+
+/// Returns whether a pod has Sluice's scheduling gate.
+fn is_gated(pod: &DynamicObject) -> bool {
+    let gates = pod.data["spec"]["schedulingGates"].as_array();
+    gates.is_some_and(|gates| gates.iter().any(|it| it["name"] == names::GATE))
+}
+
+/// Joins the first [`NAMED_MAX`] names and appends a count of the rest.
+fn join_truncated(names: &[String]) -> String {
+    let first = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>();
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn a_missing_policy_and_old_crds_are_found_by_what_the_controller_says() {
+        let found = |status: &str, reason: &str| {
+            let mut limit = fixtures::limit("gpu", json!({"slots": 1}), &[]);
+            limit.data["status"]["conditions"] = json!([{"type": "Unguarded", "status": status, "reason": reason,
+                "message": "why", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
+            unguarded(&fixtures::read(&limit)).map(|it| (it.check, it.found))
+        };
+        let why = |check| Some((check, "why".to_owned()));
+        assert_eq!(found("True", "PoliciesMissing"), why("policies"));
+        assert_eq!(found("True", "CrdsOutdated"), why("crds"));
+        assert_eq!(found("False", "PoliciesPresent"), None);
+    }
+
+    #[test]
+    fn a_running_pod_without_a_grant_is_uncounted() {
+        let pod = |annotations: serde_json::Value, gates: serde_json::Value| -> DynamicObject {
+            let pod = json!({"apiVersion": "v1", "kind": "Pod",
+                "metadata": {"name": "pod", "uid": "u", "annotations": annotations},
+                "spec": {"schedulingGates": gates}});
+            serde_json::from_value(pod).unwrap()
+        };
+        let requests = json!({"sluice.dev/slots": "gpu"});
+        let granted = json!({"sluice.dev/slots": "gpu", "sluice.dev/granted": "{}"});
+        let rate = json!({"sluice.dev/rate-limits": "api"});
+        let (no_holder, itself) = (BTreeSet::new(), BTreeSet::from([Uid::from("u")]));
+        let none = json!(null);
+        assert!(is_uncounted(
+            &pod(requests.clone(), none.clone()),
+            &no_holder
+        ));
+        assert!(!is_uncounted(&pod(requests.clone(), none.clone()), &itself));
+        let gated = pod(requests, json!([{"name": "sluice.dev/slots"}]));
+        assert!(!is_uncounted(&gated, &no_holder));
+        for annotations in [granted, rate, json!({})] {
+            assert!(!is_uncounted(&pod(annotations, none.clone()), &no_holder));
+        }
+    }
+
+    #[test]
+    fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
+        let gpu = fixtures::limit("gpu", json!({"slots": 1}), &[]);
+        let pod = |name: &str, namespace: &str| {
+            let mut pod = fixtures::waiting(name, 1, json!({"sluice.dev/slots": "team/gpu"}));
+            pod.data["spec"]["schedulingGates"] = json!([]);
+            pod.metadata.namespace = Some(namespace.to_owned());
+            pod
+        };
+        let (own, other) = (pod("a", "team"), pod("b", "other"));
+        let snapshot = fixtures::snapshot(&[gpu], &[own.clone(), other.clone()]);
+        let views = [own, other].map(|it| fixtures::pod(&it).view);
+        let finding = bypassed_admission(&snapshot, &views[..1]);
+        let remedy = finding.remedy.unwrap();
+        assert!(remedy.contains("within ten minutes"), "{remedy}");
+        let finding = bypassed_admission(&snapshot, &views);
+        assert_eq!(
+            finding.found,
+            "running without slots and cannot be counted as configured: other/b (NamespaceNotAllowed); will be counted within ten minutes: team/a"
+        );
+        assert!(!finding.remedy.unwrap().contains("ten minutes"));
+    }
+
+    #[test]
+    fn long_lists_are_cut() {
+        let names: Vec<String> = (1..=5).map(|it| format!("p{it}")).collect();
+        assert_eq!(join_truncated(&names), "p1, p2, p3 and 2 more");
+        assert_eq!(join_truncated(&names[..2]), "p1, p2");
+    }
+}

@@ -1,0 +1,126 @@
+//! Check results and their table output.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::cli::api_error;
+use crate::cli::output::table::{Cell, Table, Tone};
+
+/// The outcome of a check.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) enum CheckStatus {
+    Ok,
+    Warning,
+    Failed,
+    Unknown,
+}
+
+/// The result of one check.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Finding {
+    /// `ok`, `warning`, `failed`, or `unknown` if you do not have permission to run the check.
+    #[schemars(with = "String")]
+    pub(super) result: CheckStatus,
+    /// Stable one-word identifier of the check.
+    pub(super) check: &'static str,
+    /// Description of the result.
+    pub(super) found: String,
+    /// Suggested fix. Absent if no action is needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) remedy: Option<String>,
+}
+
+impl Finding {
+    pub(super) fn ok(check: &'static str, found: impl Into<String>) -> Self {
+        Self {
+            result: CheckStatus::Ok,
+            check,
+            found: found.into(),
+            remedy: None,
+        }
+    }
+
+    pub(super) fn warning(
+        check: &'static str,
+        found: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            result: CheckStatus::Warning,
+            remedy: Some(remedy.into()),
+            ..Self::ok(check, found)
+        }
+    }
+
+    pub(super) fn failed(
+        check: &'static str,
+        found: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            result: CheckStatus::Failed,
+            ..Self::warning(check, found, remedy)
+        }
+    }
+
+    /// Creates a finding for a failed API request: `Unknown` if permission was denied, otherwise
+    /// `Failed`.
+    pub(super) fn from_error(check: &'static str, error: &kube::Error) -> Self {
+        let message = api_error::describe(error);
+        let result = match error {
+            kube::Error::Api(status) if status.code == 403 => CheckStatus::Unknown,
+            _ => CheckStatus::Failed,
+        };
+        Self {
+            result,
+            ..Self::ok(check, message)
+        }
+    }
+}
+
+/// Renders a table with one row per finding.
+pub(super) fn table(findings: &[Finding]) -> String {
+    let mut table = Table::new("RESULT CHECK FOUND");
+    for finding in findings {
+        let (label, tone) = match finding.result {
+            CheckStatus::Ok => ("ok", Tone::Good),
+            CheckStatus::Warning => ("warning", Tone::Notable),
+            CheckStatus::Failed => ("FAILED", Tone::Bad),
+            CheckStatus::Unknown => ("unknown", Tone::Faint),
+        };
+        let found = match &finding.remedy {
+            Some(remedy) => format!("{}: {remedy}", finding.found),
+            None => finding.found.clone(),
+        };
+        table.row([Cell::toned(label, tone), finding.check.into(), found.into()]);
+    }
+    table.render()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_finding_is_one_line_with_its_remedy() {
+        let rendered = table(&[
+            Finding::ok("server", "Kubernetes v1.37.1"),
+            Finding::failed(
+                "crds",
+                "locks.sluice.dev does not exist",
+                "install the chart",
+            ),
+        ]);
+        let plain = anstream::adapter::strip_str(&rendered).to_string();
+        let lines: Vec<&str> = plain.lines().skip(1).collect();
+        assert_eq!(
+            lines,
+            [
+                "ok       server   Kubernetes v1.37.1",
+                "FAILED   crds     locks.sluice.dev does not exist: install the chart",
+            ]
+        );
+    }
+}

@@ -1,0 +1,97 @@
+//! `sluice check`: verifies that Sluice can be installed, or that an installation works.
+//!
+//! Prints one row per check, with a suggested fix unless the result is `ok`. The command is
+//! read-only: pods are created only in dry-run mode. Checks are independent, so a permission error
+//! affects only its own row. Tested against real control planes in `tests/it/cli/check.rs` and
+//! `tests/it/chart/served.rs`.
+
+mod admission;
+mod cluster_state;
+mod deployment;
+mod finding;
+mod holders;
+mod placement;
+mod preflight;
+mod rbac;
+
+use kube::Client;
+
+use crate::cli::args::{Connection, Namespace};
+use crate::cli::error::CliError;
+use crate::cli::output::Output;
+use crate::client::ServerClock;
+
+pub(in crate::cli) use finding::Finding;
+use finding::{CheckStatus, table};
+
+/// The namespace that the documentation installs the chart into.
+const DEFAULT_NAMESPACE: &str = "sluice-system";
+
+/// Arguments of `sluice check`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Exit code: 0 if no check failed, 1 if a check failed or the server is unreachable.
+Three checks appear only if they find a problem: `holders` (a pod is waiting for proof of termination), `placement` (all
+controller replicas share a node) and `policies`. Multiple releases are checked in turn and must serve different namespaces.
+
+Examples:
+  sluice check --pre      before installing: server version, how pods will be gated, your permissions
+  sluice check            after installing: everything from the CRDs to uncounted pods
+  sluice check -o json | jq '.items[] | select(.result == \"failed\")'")]
+pub(in crate::cli) struct Arguments {
+    /// Check the prerequisites for installing Sluice.
+    #[arg(long)]
+    pre: bool,
+    /// Namespace of the release. Defaults to all releases, or to sluice-system with --pre.
+    #[arg(short, long, value_name = "NAME")]
+    namespace: Option<Namespace>,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The client and server clock shared by all checks.
+struct CheckContext {
+    client: Client,
+    clock: ServerClock,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
+    let (client, clock) = arguments.connection.open().await?;
+    let context = CheckContext { client, clock };
+    let mut findings = vec![preflight::server(&context).await?];
+    if arguments.pre {
+        let namespace = arguments.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
+        findings.extend(preflight::all(&context, namespace).await);
+    } else {
+        findings.extend(check_installation(&context, arguments.namespace.as_deref()).await);
+    }
+    let print = || table(&findings);
+    arguments.output.list(&findings, &[], print)?;
+    let failed = findings.iter().any(|it| it.result == CheckStatus::Failed);
+    Ok(u8::from(failed))
+}
+
+/// Runs all checks of an existing installation, starting with the CRDs because everything else
+/// depends on them.
+async fn check_installation(context: &CheckContext, namespace: Option<&str>) -> Vec<Finding> {
+    let mut findings = vec![cluster_state::crds(context).await];
+    match deployment::find(context, namespace).await {
+        Ok(releases) => {
+            for release in &releases {
+                findings.extend(admission::check(context, Some(release)).await);
+                findings.push(release.replicas());
+                findings.extend(placement::check(context, release).await);
+                findings.push(release.leader(context).await);
+                findings.push(rbac::check_controller(context, release).await);
+            }
+        }
+        Err(finding) => {
+            findings.extend(admission::check(context, None).await);
+            findings.push(finding);
+        }
+    }
+    findings.extend(cluster_state::limits_and_pods(context).await);
+    findings
+}

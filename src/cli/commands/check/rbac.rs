@@ -1,0 +1,155 @@
+//! Checks the RBAC permissions of the controller's ServiceAccount against the rules in the chart.
+
+use k8s_openapi::api::authorization::v1::{
+    ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
+};
+use k8s_openapi::api::rbac::v1::PolicyRule;
+use kube::api::{Api, PostParams};
+use kube::{Client, Error};
+
+use super::deployment::Release;
+use super::{CheckContext, Finding};
+
+/// The chart's RBAC template.
+const CHART: &str = include_str!("../../../../charts/sluice/templates/_rbac.tpl");
+/// The template line that precedes the controller's rules.
+const RULES_START: &str = r#"{{- define "sluice.controllerRules" -}}"#;
+
+/// Sends a `SubjectAccessReview` for each permission in each served namespace.
+pub(super) async fn check_controller(context: &CheckContext, release: &Release) -> Finding {
+    let (namespace, name) = release.account();
+    let user = format!("system:serviceaccount:{namespace}:{name}");
+    let namespaces = release.namespaces();
+    let served: Vec<Option<&str>> = match namespaces.as_slice() {
+        [] => vec![None],
+        listed => listed.iter().map(|it| Some(it.as_str())).collect(),
+    };
+    let mut missing = Vec::new();
+    for served in served {
+        for permission in permissions(&rules()) {
+            match is_allowed(&context.client, &user, &namespace, served, &permission).await {
+                Ok(true) => {}
+                Ok(false) => missing.push(format!("{} {}", permission.2, permission.1)),
+                Err(error) => return Finding::from_error("rights", &error),
+            }
+        }
+    }
+    if missing.is_empty() {
+        return Finding::ok("rights", format!("{user} has the required permissions"));
+    }
+    Finding::failed(
+        "rights",
+        format!("{user} does not have permission to {}", missing.join(", ")),
+        "install the chart with rbac.create=true, or bind an equivalent role manually",
+    )
+}
+
+/// Returns the rules that the chart grants regardless of its values: those outside any template
+/// conditional.
+fn rules() -> Vec<PolicyRule> {
+    let template = CHART
+        .split_once(RULES_START)
+        .map_or("", |(_, template)| template);
+    let mut depth = 0_usize;
+    let mut yaml = String::new();
+    for line in template.lines() {
+        let Some(code) = line.trim().strip_prefix("{{") else {
+            if depth == 0 {
+                yaml.push_str(line);
+                yaml.push('\n');
+            }
+            continue;
+        };
+        let code = code.trim_start_matches('-').trim();
+        if ["if ", "with ", "range "]
+            .iter()
+            .any(|it| code.starts_with(it))
+        {
+            depth = depth.saturating_add(1);
+        } else if code.starts_with("end") {
+            match depth.checked_sub(1) {
+                Some(left) => depth = left,
+                None => break,
+            }
+        }
+    }
+    serde_yaml::from_str(&yaml).unwrap_or_default()
+}
+
+/// Flattens rules into (group, resource, verb) triples.
+fn permissions(rules: &[PolicyRule]) -> Vec<(String, String, String)> {
+    let mut permissions = Vec::new();
+    for rule in rules {
+        for group in rule.api_groups.iter().flatten() {
+            for resource in rule.resources.iter().flatten() {
+                let of_verb = |verb: &String| (group.clone(), resource.clone(), verb.clone());
+                permissions.extend(rule.verbs.iter().map(of_verb));
+            }
+        }
+    }
+    permissions
+}
+
+async fn is_allowed(
+    client: &Client,
+    user: &str,
+    account_namespace: &str,
+    namespace: Option<&str>,
+    (group, resource, verb): &(String, String, String),
+) -> Result<bool, Error> {
+    let review = SubjectAccessReview {
+        spec: SubjectAccessReviewSpec {
+            user: Some(user.to_owned()),
+            groups: Some(vec![
+                "system:serviceaccounts".to_owned(),
+                format!("system:serviceaccounts:{account_namespace}"),
+                "system:authenticated".to_owned(),
+            ]),
+            resource_attributes: Some(attributes(group, resource, verb, namespace)),
+            ..SubjectAccessReviewSpec::default()
+        },
+        ..SubjectAccessReview::default()
+    };
+    let reviews: Api<SubjectAccessReview> = Api::all(client.clone());
+    let response = reviews.create(&PostParams::default(), &review).await?;
+    Ok(response.status.is_some_and(|it| it.allowed))
+}
+
+/// Builds the attributes of an access review, for one namespace or cluster-wide.
+pub(super) fn attributes(
+    group: &str,
+    resource: &str,
+    verb: &str,
+    namespace: Option<&str>,
+) -> ResourceAttributes {
+    let mut resource = resource.split('/').map(str::to_owned);
+    ResourceAttributes {
+        group: Some(group.to_owned()),
+        resource: resource.next(),
+        subresource: resource.next(),
+        namespace: namespace.map(str::to_owned),
+        verb: Some(verb.to_owned()),
+        ..ResourceAttributes::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rights_are_read_from_the_chart() {
+        let permissions = permissions(&rules());
+        assert!(permissions.len() >= 24, "{permissions:?}");
+        for (group, resource, verb) in [
+            ("sluice.dev", "concurrencylimits/status", "update"),
+            ("", "pods", "patch"),
+            ("events.k8s.io", "events", "create"),
+        ] {
+            let permission = (group.to_owned(), resource.to_owned(), verb.to_owned());
+            assert!(permissions.contains(&permission), "{permission:?}");
+        }
+        // Only the uninstall hook has this permission.
+        assert!(!permissions.iter().any(|(_, _, verb)| verb == "bypass"));
+    }
+}

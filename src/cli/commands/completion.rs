@@ -1,0 +1,42 @@
+//! `sluice completion`: generates shell completion scripts.
+//!
+//! The bash, zsh and fish scripts also complete limit, lock, namespace and context names by calling
+//! into [`candidates`], as kubectl does.
+
+pub(in crate::cli) mod candidates;
+
+use clap::Command;
+use clap_complete::Shell;
+
+use crate::cli::error::CliError;
+use crate::cli::output;
+
+const BASH: &str = include_str!("completion/completion.bash");
+const FISH: &str = include_str!("completion/completion.fish");
+const ZSH: &str = include_str!("completion/completion.zsh");
+
+/// Arguments of `sluice completion`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice completion bash > ~/.local/share/bash-completion/completions/sluice
+  sluice completion zsh > \"${fpath[1]}/_sluice\"
+  sluice completion fish > ~/.config/fish/completions/sluice.fish")]
+pub(in crate::cli) struct Arguments {
+    /// Shell to generate the script for.
+    shell: Shell,
+}
+
+/// Prints the completion script. `command` is the top-level clap definition.
+pub(in crate::cli) fn run(arguments: &Arguments, mut command: Command) -> Result<(), CliError> {
+    match arguments.shell {
+        Shell::Bash => output::print(BASH),
+        Shell::Fish => output::print(FISH),
+        Shell::Zsh => output::print(ZSH),
+        other => {
+            let mut script = Vec::new();
+            clap_complete::generate(other, &mut command, "sluice", &mut script);
+            output::print(&String::from_utf8_lossy(&script))
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Dynamic completion candidates for shells and `kubectl sluice`.
+//!
+//! kubectl runs `kubectl_complete-sluice` with the words after `sluice`; the scripts from
+//! `sluice completion` run `sluice __complete` with the same words. The last word is the one being
+//! completed, and may be empty. The output has one line per candidate, followed by the directive
+//! `:4`, which disables file completion.
+//!
+//! Subcommands and flags come from the clap definition, and limit and lock names from the cluster.
+//! Errors are never printed, because they would garble the user's command line.
+
+use std::time::Duration;
+
+use clap::{Arg, Command, CommandFactory as _, Parser};
+use kube::Api;
+use kube::config::Kubeconfig;
+
+use crate::cli::args::Scope;
+use crate::cli::error::CliError;
+use crate::cli::objects::list_all;
+use crate::cli::output;
+use crate::cli::query::limits;
+
+/// The name under which kubectl invokes this binary for completion.
+pub(in crate::cli) const NAME: &str = "kubectl_complete-sluice";
+/// The first argument that the shell scripts pass.
+pub(in crate::cli) const SUBCOMMAND: &str = "__complete";
+/// Timeout for reading candidates from the cluster.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The directive that disables file completion in kubectl.
+const NO_FILES: &str = ":4";
+
+/// The kind of word being completed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CompletionKind<'a> {
+    Subcommand,
+    Flag,
+    /// A flag value or a positional argument.
+    Value(&'a Arg),
+    Nothing,
+}
+
+/// The connection and namespace flags typed so far.
+#[derive(Debug, Parser)]
+#[command(ignore_errors = true, disable_help_flag = true)]
+struct TypedScope {
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// Prints the candidates for the last of `words`.
+pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), CliError> {
+    command.build();
+    let (last, typed) = words
+        .split_last()
+        .map_or(("", words), |(it, rest)| (it, rest));
+    let (command, kind) = classify(&command, typed, last);
+    let mut found = match kind {
+        CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => names(arg, typed),
+        known => static_candidates(command, known),
+    };
+    found.retain(|it| it.starts_with(last));
+    found.push(NO_FILES.to_owned());
+    output::print(&(found.join("\n") + "\n"))
+}
+
+/// Returns the subcommand typed so far and the kind of word expected next.
+fn classify<'a>(
+    command: &'a Command,
+    typed: &[String],
+    last: &str,
+) -> (&'a Command, CompletionKind<'a>) {
+    let (mut command, mut flag, mut positionals) = (command, None, 0_usize);
+    for word in typed {
+        if flag.take().is_some() {
+            continue;
+        }
+        if word.starts_with('-') {
+            let takes_value = |it: &&Arg| it.get_action().takes_values() && !word.contains('=');
+            flag = command.get_arguments().find(|it| matches_flag(it, word));
+            flag = flag.filter(takes_value);
+        } else if let Some(next) = command.find_subcommand(word) {
+            (command, positionals) = (next, 0);
+        } else {
+            positionals = positionals.saturating_add(1);
+        }
+    }
+    let kind = match flag {
+        Some(flag) => CompletionKind::Value(flag),
+        None if last.starts_with('-') => CompletionKind::Flag,
+        None if command.has_subcommands() => CompletionKind::Subcommand,
+        None => match command.get_positionals().nth(positionals) {
+            Some(argument) => CompletionKind::Value(argument),
+            None => CompletionKind::Nothing,
+        },
+    };
+    (command, kind)
+}
+
+fn matches_flag(arg: &Arg, word: &str) -> bool {
+    let name = word.split('=').next().unwrap_or(word);
+    match name.strip_prefix("--") {
+        Some(long) => arg.get_long() == Some(long),
+        None => arg
+            .get_short()
+            .is_some_and(|it| name.strip_prefix('-') == Some(&*it.to_string())),
+    }
+}
+
+/// Returns the candidates from the clap definition.
+fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String> {
+    match kind {
+        CompletionKind::Nothing => Vec::new(),
+        CompletionKind::Value(arg) => {
+            let values = arg.get_possible_values();
+            let visible = values.iter().filter(|it| !it.is_hide_set());
+            visible.map(|it| it.get_name().to_owned()).collect()
+        }
+        CompletionKind::Flag => {
+            let visible = command.get_arguments().filter(|it| !it.is_hide_set());
+            let long = visible.filter_map(|it| it.get_long());
+            long.map(|it| format!("--{it}")).collect()
+        }
+        CompletionKind::Subcommand => {
+            let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let line = |it: &Command| match it.get_about() {
+                Some(about) => format!("{}\t{about}", it.get_name()),
+                None => it.get_name().to_owned(),
+            };
+            visible.map(line).collect()
+        }
+    }
+}
+
+/// Returns candidates from the kubeconfig or the cluster. Empty if they cannot be read in time.
+fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
+    if arg.get_id() == "context" {
+        let contexts = Kubeconfig::read().map(|it| it.contexts).unwrap_or_default();
+        return contexts.into_iter().map(|it| it.name).collect();
+    }
+    let is_namespace = arg.get_id() == "namespace";
+    let names = arg.get_value_names().unwrap_or_default();
+    let is_key = names.iter().any(|it| it.as_str() == "KEY");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let (true, Ok(runtime)) = (is_namespace || is_key, runtime) else {
+        return Vec::new();
+    };
+    let Ok(TypedScope { scope }) = TypedScope::try_parse_from(scope_flags(typed)) else {
+        return Vec::new();
+    };
+    let read = runtime.block_on(async {
+        let read = tokio::time::timeout(TIMEOUT, list_names(&scope, is_namespace));
+        read.await.ok()?.ok()
+    });
+    read.unwrap_or_default()
+}
+
+/// Extracts the connection and namespace flags. Their parser would stop at the first unrelated
+/// word.
+fn scope_flags(typed: &[String]) -> Vec<&str> {
+    let known = TypedScope::command();
+    let mut flags = vec!["sluice"];
+    let mut words = typed.iter().map(String::as_str);
+    while let Some(word) = words.next() {
+        if word.starts_with('-') && known.get_arguments().any(|it| matches_flag(it, word)) {
+            flags.push(word);
+            if !word.contains('=') {
+                flags.extend(words.next());
+            }
+        }
+    }
+    flags
+}
+
+/// Lists all namespaces, or the limits and locks in the current one.
+async fn list_names(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliError> {
+    let server = scope.open().await?;
+    if is_namespace {
+        let api: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(server.client);
+        let found = list_all(&api, "namespaces", |_| true).await?;
+        return Ok(found
+            .into_iter()
+            .filter_map(|it| it.metadata.name)
+            .collect());
+    }
+    let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
+    Ok(found.iter().map(|it| it.key.short()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Cli;
+
+    /// Returns the candidates for `line`, or `<id>` for an argument that is completed from the
+    /// cluster.
+    fn candidates_for(line: &str) -> Vec<String> {
+        let mut command = Cli::command();
+        command.build();
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let (last, typed) = words.split_last().unwrap();
+        match classify(&command, typed, last) {
+            (_, CompletionKind::Value(arg)) if arg.get_possible_values().is_empty() => {
+                vec![format!("<{}>", arg.get_id())]
+            }
+            (command, kind) => static_candidates(command, kind),
+        }
+    }
+
+    #[test]
+    fn names_are_those_of_the_namespace_that_was_typed() {
+        let words = "get -o json -n team --context=test".split(' ');
+        let words: Vec<String> = words.map(str::to_owned).collect();
+        assert_eq!(
+            scope_flags(&words),
+            ["sluice", "-n", "team", "--context=test"]
+        );
+    }
+
+    #[test]
+    fn each_word_is_completed_with_what_can_stand_there() {
+        let commands = candidates_for("");
+        assert!(commands.iter().any(|it| it.starts_with("limits\tList ")));
+        assert!(!commands.iter().any(|it| it.starts_with("guardian")));
+        assert!(candidates_for("limits --").contains(&"--all-namespaces".to_owned()));
+        for (line, expected) in [
+            ("get ", "<key>"),
+            ("get -n ", "<namespace>"),
+            ("get -n team ", "<key>"),
+            ("get --namespace=team ", "<key>"),
+            ("get gpu --context ", "<context>"),
+            ("set slots ", "<key>"),
+            ("limits -o ", "table json yaml"),
+            ("limits ", ""),
+        ] {
+            assert_eq!(candidates_for(line).join(" "), expected, "{line}");
+        }
+    }
+}

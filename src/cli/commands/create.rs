@@ -1,0 +1,454 @@
+//! `sluice create`: creates a limit or lock. Omitted fields get the server's defaults.
+
+use std::collections::BTreeMap;
+
+use kube::api::{DynamicObject, PostParams};
+use serde_json::{Map, Value, json};
+
+use crate::api::duration::parse_duration;
+use crate::api::key::Key;
+use crate::api::names;
+use crate::cli::args::kind;
+use crate::cli::args::names::{check_label, check_label_value};
+use crate::cli::args::target::qualified_args;
+use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::commands::run::warnings;
+use crate::cli::error::{CliError, failed, render_error};
+use crate::cli::output::format;
+use crate::cli::output::{Format, Output};
+use crate::cli::query::suggest::set_slots;
+use crate::cli::query::{family, limits};
+use crate::ledger::{LimitKey, LimitKind};
+
+/// Arguments of `sluice create`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice create matlab --slots 3
+  sluice create build --slots 2 --per-worker --override worker-3=4
+  sluice create licences/matlab --slots 5 --allow-namespaces All --release-policy Confirmed
+  sluice create api --slots 10 --decay 2/1s    # rate limit that refills two slots per second
+  sluice create lock/production --lease 30 --lock-delay 5
+  sluice create matlab --slots 3 --dry-run > matlab.yaml")]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    named: TargetArgs,
+    /// Number of slots (per worker with --per-worker).
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=1_000_000))]
+    slots: Option<i32>,
+    /// Create a separate limit for each worker.
+    #[arg(long)]
+    per_worker: bool,
+    /// Pod label that identifies the worker. Defaults to sluice.dev/worker.
+    #[arg(long, value_name = "LABEL", requires = "per_worker")]
+    pod_label: Option<String>,
+    /// Number of slots for a specific worker. May be repeated.
+    #[arg(long = "override", value_name = "WORKER=N", requires = "per_worker")]
+    overrides: Vec<String>,
+    /// Maximum number of workers.
+    #[arg(long, value_name = "N", requires = "per_worker")]
+    max_workers: Option<i32>,
+    /// Seconds without holders or waiting requests after which the lock, or a worker's limit, is
+    /// deleted.
+    #[arg(long, value_name = "SECONDS")]
+    idle_seconds: Option<i32>,
+    /// Operating mode: Active grants slots, Paused stops new grants, Disabled lets every pod start.
+    #[arg(long, value_parser = ["Active", "Paused", "Disabled"])]
+    mode: Option<String>,
+    /// Queue order: Backfill lets smaller requests overtake a blocked one, Strict does not.
+    #[arg(long, value_parser = ["Strict", "Backfill"])]
+    order: Option<String>,
+    /// Seconds after which a blocked request can no longer be overtaken.
+    #[arg(long, value_name = "SECONDS")]
+    reserve_after_seconds: Option<i32>,
+    /// Sharing between namespaces: FirstCome grants the oldest request first, Fair prefers the
+    /// namespace that holds the fewest slots.
+    #[arg(long, value_parser = ["FirstCome", "Fair"])]
+    sharing: Option<String>,
+    /// Other namespaces allowed to use the limit or lock: Same (none), All, or labels such as
+    /// team=a,tier=gold.
+    #[arg(long, value_name = "WHICH")]
+    allow_namespaces: Option<String>,
+    /// Policy for pods whose termination cannot be confirmed: Presumed releases the slots after a
+    /// delay, Confirmed waits for confirmation.
+    #[arg(long, value_parser = ["Presumed", "Confirmed"])]
+    release_policy: Option<String>,
+    /// Seconds before slots are released if a pod's termination cannot be confirmed.
+    #[arg(long, value_name = "SECONDS")]
+    settle_seconds: Option<i32>,
+    /// Refill rate, such as 2/1s or 100/1h. Creates a rate limit.
+    #[arg(long, value_name = "N/TIME")]
+    decay: Option<String>,
+    /// Maximum number of slots that the pods and claims of one namespace may hold in total.
+    #[arg(long, value_name = "N")]
+    max_slots_per_namespace: Option<i32>,
+    /// Maximum number of seconds that a claim stays granted without a renewal.
+    #[arg(long, value_name = "SECONDS")]
+    lease: Option<i32>,
+    /// Seconds that slots remain unavailable after a claim's lease expires.
+    #[arg(long, value_name = "SECONDS")]
+    lock_delay: Option<i32>,
+    /// Print the manifest without creating anything. The manifest includes a namespace only if you
+    /// specify one.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    // Validate the arguments before contacting the server. Without `--namespace`, the dry-run
+    // manifest applies to any namespace, like that of `kubectl create --dry-run=client`.
+    let target = arguments
+        .named
+        .target(arguments.scope.explicit_namespace().unwrap_or_default())?;
+    let mut manifest = manifest(&arguments, &target).map_err(CliError::Usage)?;
+    for warning in overridden_options(&arguments) {
+        warnings::print(&warning);
+    }
+    if arguments.dry_run {
+        let as_yaml = Output {
+            format: match arguments.output.format {
+                Format::Table => Format::Yaml,
+                other => other,
+            },
+        };
+        return as_yaml.one(&manifest, String::new);
+    }
+    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    manifest["metadata"]["namespace"] = target.namespace.as_str().into();
+    ensure_not_in_family(&server, &target).await?;
+    let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
+    let api = limits::api(&server.client, &target);
+    let created = match api.create(&PostParams::default(), &object).await {
+        Ok(created) => created,
+        Err(kube::Error::Api(status)) if status.is_already_exists() => {
+            return Err(CliError::Conflict(already_exists_message(&target)));
+        }
+        Err(source) => return Err(failed(format!("failed to create {target}"), source)),
+    };
+    let text = || {
+        let slots = created.data["spec"]["slots"].as_u64();
+        let slots = slots.map(|it| format::counted(it, "slot"));
+        let with = match slots {
+            Some(slots) if arguments.per_worker => format!(" with {slots} per worker"),
+            Some(slots) => format!(" with {slots}"),
+            None => String::new(),
+        };
+        format!("{target} created{with}\n")
+    };
+    arguments.output.one(&created, text)
+}
+
+/// Returns a warning for each option that another option overrides.
+fn overridden_options(arguments: &Arguments) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if arguments.reserve_after_seconds.is_some() && arguments.order.as_deref() == Some("Strict") {
+        warnings.push("--reserve-after-seconds has no effect with --order Strict".to_owned());
+    }
+    let policy = arguments.release_policy.as_deref();
+    if arguments.settle_seconds.is_some() && policy == Some("Confirmed") {
+        warnings.push("--settle-seconds has no effect with --release-policy Confirmed".to_owned());
+    }
+    let mut overrides = BTreeMap::new();
+    for (worker, slots) in arguments
+        .overrides
+        .iter()
+        .filter_map(|it| it.split_once('='))
+    {
+        if let Some(earlier) = overrides.insert(worker, slots).filter(|it| *it != slots) {
+            warnings.push(format!(
+                "--override {worker}={earlier} has no effect, because --override {worker}={slots} follows it"
+            ));
+        }
+    }
+    warnings
+}
+
+fn already_exists_message(target: &LimitKey) -> String {
+    let hint = match target.kind {
+        LimitKind::Limit => format!("use `{}` to change its slots", set_slots(target, "N")),
+        LimitKind::Lock => format!("use `sluice get {}` to inspect it", qualified_args(target)),
+    };
+    format!("{target} already exists and was not changed; {hint}")
+}
+
+/// Fails if `target` belongs to a family, since a manually created limit would conflict with the
+/// one that the family manages.
+async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), CliError> {
+    let Some(family) = family::family(server, target, None).await? else {
+        return Ok(());
+    };
+    Err(CliError::Conflict(format!(
+        "{} is a per-worker limit, and Sluice creates the limit for {} when a pod first needs it; use `{}` to set its slots",
+        family.target,
+        family.worker,
+        set_slots(target, "N")
+    )))
+}
+
+/// Builds the manifest of the object to create.
+fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
+    let key = target.short();
+    match target.kind {
+        LimitKind::Lock => {
+            let only_limits = arguments.slots.is_some()
+                || arguments.per_worker
+                || arguments.decay.is_some()
+                || arguments.max_slots_per_namespace.is_some()
+                || arguments.sharing.is_some()
+                || arguments.reserve_after_seconds.is_some();
+            if only_limits {
+                return Err(format!(
+                    "{key} is a lock: --slots, --per-worker, --decay, --sharing, --max-slots-per-namespace and --reserve-after-seconds apply only to limits; remove them, or specify a limit"
+                ));
+            }
+        }
+        LimitKind::Limit if arguments.idle_seconds.is_some() && !arguments.per_worker => {
+            return Err(format!(
+                "{key} is a limit: --idle-seconds applies only to locks and to limits with --per-worker; remove it"
+            ));
+        }
+        LimitKind::Limit if arguments.slots.is_none() => {
+            // The namespace may not be known yet.
+            let namespace_flag = match target.namespace.as_str() {
+                "" => String::new(),
+                namespace => format!(" -n {namespace}"),
+            };
+            return Err(format!(
+                "{key} needs a number of slots: `sluice create {key} --slots N{namespace_flag}`. To create a lock, use `sluice create lock/{key}{namespace_flag}`"
+            ));
+        }
+        LimitKind::Limit => {}
+    }
+    let allowed = arguments.allow_namespaces.as_deref().map(allowed);
+    let decay = arguments.decay.as_deref().map(decay);
+    let idle = arguments.idle_seconds.filter(|_| !arguments.per_worker);
+    let family = arguments.per_worker.then(|| family(arguments));
+    let spec = json_object([
+        ("slots", number(arguments.slots)),
+        ("mode", text(&arguments.mode)),
+        ("order", text(&arguments.order)),
+        (
+            "reserveAfterSeconds",
+            number(arguments.reserve_after_seconds),
+        ),
+        ("sharing", text(&arguments.sharing)),
+        ("allowedNamespaces", allowed.transpose()?),
+        ("releasePolicy", text(&arguments.release_policy)),
+        ("settleSeconds", number(arguments.settle_seconds)),
+        ("decay", decay.transpose()?),
+        (
+            "maxSlotsPerNamespace",
+            number(arguments.max_slots_per_namespace),
+        ),
+        ("leaseDurationSeconds", number(arguments.lease)),
+        ("lockDelaySeconds", number(arguments.lock_delay)),
+        ("idleSeconds", number(idle)),
+        ("perWorker", family.transpose()?),
+    ]);
+    let metadata = json_object([
+        ("name", Some(target.name.as_str().into())),
+        (
+            "namespace",
+            Some(target.namespace.as_str().into()).filter(|it| it != ""),
+        ),
+    ]);
+    Ok(json!({
+        "apiVersion": names::API_VERSION,
+        "kind": kind::resource(target.kind).kind,
+        "metadata": metadata,
+        "spec": spec,
+    }))
+}
+
+/// Builds a JSON object from the fields that have a value.
+fn json_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
+    let fields = fields.into_iter();
+    let fields = fields.filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    Value::Object(fields.collect())
+}
+
+fn number(value: Option<i32>) -> Option<Value> {
+    value.map(Value::from)
+}
+
+fn text(value: &Option<String>) -> Option<Value> {
+    value.clone().map(Value::from)
+}
+
+fn family(arguments: &Arguments) -> Result<Value, String> {
+    if let Some(label) = &arguments.pod_label {
+        check_label(label).map_err(|reason| format!("--pod-label {label:?}: {reason}"))?;
+    }
+    let mut overrides = Map::new();
+    for entry in &arguments.overrides {
+        let pair = entry.split_once('=');
+        let (worker, slots) = pair
+            .and_then(|(worker, slots)| Some((worker, slots.parse::<u32>().ok()?)))
+            .filter(|(worker, _)| !worker.is_empty())
+            .ok_or_else(|| format!("--override {entry}: expected WORKER=N, such as worker-3=4"))?;
+        let key = Key::parse(worker).ok();
+        if key.is_none_or(|it| it.segments().count() != 1) {
+            return Err(format!(
+                "--override {entry}: invalid worker name {worker:?}; use lowercase letters and digits, separated by a single '-' or '.'"
+            ));
+        }
+        overrides.insert(worker.to_owned(), slots.into());
+    }
+    Ok(json_object([
+        ("podLabel", text(&arguments.pod_label)),
+        (
+            "overrides",
+            (!overrides.is_empty()).then(|| overrides.into()),
+        ),
+        ("maxWorkers", number(arguments.max_workers)),
+        ("idleSeconds", number(arguments.idle_seconds)),
+    ]))
+}
+
+/// Parses a refill rate such as `2/1s` (two slots per second).
+fn decay(text: &str) -> Result<Value, String> {
+    let invalid =
+        |reason: &str| format!("--decay {text}: {reason}; expected N/TIME, such as 2/1s or 100/1h");
+    let (slots, time) = text.split_once('/').ok_or_else(|| invalid("missing '/'"))?;
+    let slots: u32 = slots
+        .parse()
+        .map_err(|_| invalid(&format!("{slots:?} is not a number of slots")))?;
+    let time = parse_duration(time).map_err(|reason| invalid(&reason.to_string()))?;
+    let seconds = time.as_secs();
+    if time.subsec_nanos() != 0 || seconds == 0 {
+        return Err(invalid("the period must be in whole seconds"));
+    }
+    Ok(json!({"slots": slots, "perSeconds": seconds}))
+}
+
+/// Parses `Same`, `All` or a list of namespace labels.
+fn allowed(text: &str) -> Result<Value, String> {
+    if matches!(text, "Same" | "All") {
+        return Ok(json!({"from": text}));
+    }
+    let invalid = |reason: &str| {
+        format!(
+            "--allow-namespaces {text:?}: {reason}expected Same, All, or labels such as team=a,tier=gold"
+        )
+    };
+    let mut labels = Map::new();
+    for pair in text.split(',') {
+        let (name, value) = pair.split_once('=').ok_or_else(|| invalid(""))?;
+        let (name, value) = (name.trim(), value.trim());
+        check_label(name).map_err(|reason| invalid(&format!("label {name:?}: {reason}; ")))?;
+        check_label_value(value)
+            .map_err(|reason| invalid(&format!("value {value:?}: {reason}; ")))?;
+        if labels.insert(name.to_owned(), value.into()).is_some() {
+            return Err(invalid(&format!("duplicate label {name}; ")));
+        }
+    }
+    Ok(json!({"from": "Selector", "selector": {"matchLabels": labels}}))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct TestCli {
+        #[command(flatten)]
+        arguments: Arguments,
+    }
+
+    fn build_manifest(namespace: &str, line: &str) -> Result<Value, String> {
+        let line = std::iter::once("create").chain(line.split(' '));
+        let cli = TestCli::try_parse_from(line).map_err(|error| error.to_string())?;
+        let target = cli.arguments.named.target(namespace).unwrap();
+        manifest(&cli.arguments, &target)
+    }
+
+    #[test]
+    fn the_manifest_has_only_the_given_fields() {
+        assert_eq!(
+            build_manifest("team", "gpu:a --slots 3").unwrap(),
+            json!({
+                "apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit",
+                "metadata": {"name": "gpu--a", "namespace": "team"}, "spec": {"slots": 3},
+            })
+        );
+        let anywhere = build_manifest("", "lock/deploy").unwrap();
+        assert_eq!(anywhere["metadata"], json!({"name": "deploy"}));
+        let family = "ops/build --slots 2 --per-worker --override w=4 --max-workers 9";
+        let family = build_manifest("team", family).unwrap();
+        assert_eq!(family["metadata"]["namespace"], "ops");
+        assert_eq!(
+            family["spec"],
+            json!({"slots": 2, "perWorker": {"overrides": {"w": 4}, "maxWorkers": 9}})
+        );
+        let rate = "api --slots 10 --decay 100/1m --lease 30 --lock-delay 5";
+        assert_eq!(
+            build_manifest("team", rate).unwrap()["spec"],
+            json!({"slots": 10, "decay": {"slots": 100, "perSeconds": 60},
+                   "leaseDurationSeconds": 30, "lockDelaySeconds": 5})
+        );
+        let lock = "lock/deploy --mode Paused --allow-namespaces team=a,tier=gold";
+        let lock = build_manifest("team", lock).unwrap();
+        assert_eq!(lock["kind"], "Lock");
+        let selector = json!({"matchLabels": {"team": "a", "tier": "gold"}});
+        assert_eq!(
+            lock["spec"],
+            json!({"mode": "Paused", "allowedNamespaces": {"from": "Selector", "selector": selector}})
+        );
+    }
+
+    #[test]
+    fn wrong_and_conflicting_arguments_are_explained() {
+        for (line, reason) in [
+            (
+                "gpu",
+                "gpu needs a number of slots: `sluice create gpu --slots N`.",
+            ),
+            ("ops/gpu", "`sluice create lock/gpu -n ops`"),
+            ("lock/deploy --slots 3", "is a lock"),
+            ("gpu --slots 3 --override w=4", "--per-worker"),
+            (
+                "gpu --slots 3 --per-worker --override w",
+                "expected WORKER=N",
+            ),
+            (
+                "gpu --slots 3 --allow-namespaces some",
+                "expected Same, All",
+            ),
+            ("gpu --slots 3 --allow-namespaces team=a!", "value \"a!\""),
+            ("gpu --slots 3 --allow-namespaces te~m=a", "label \"te~m\""),
+            (
+                "gpu --slots 3 --allow-namespaces team=a,team=b",
+                "duplicate label team",
+            ),
+            (
+                "gpu --slots 3 --per-worker --pod-label label!",
+                "--pod-label \"label!\"",
+            ),
+            (
+                "gpu --slots 3 --per-worker --override W_1=4",
+                "invalid worker name",
+            ),
+            ("gpu --slots -1", "-1"),
+            ("gpu --slots 3 --decay 2", "missing '/'"),
+            ("gpu --slots 3 --decay x/1s", "not a number"),
+            ("gpu --slots 3 --decay 2/500ms", "whole seconds"),
+            ("gpu --slots 3 --decay 2/1500ms", "whole seconds"),
+            ("gpu --slots 3 --decay 0.5/1s", "not a number"),
+            ("gpu --slots 2.5", "2.5"),
+            ("gpu --slots 3 --lease 15.5", "15.5"),
+            ("gpu --slots 3 --lock-delay 500ms", "500ms"),
+            ("lock/deploy --decay 2/1s", "is a lock"),
+            ("lock/deploy --sharing Fair", "is a lock"),
+        ] {
+            // The namespace is unknown until connected.
+            let error = build_manifest("", line).unwrap_err();
+            assert!(error.contains(reason), "{line}: {error}");
+        }
+    }
+}

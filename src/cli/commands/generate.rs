@@ -1,0 +1,68 @@
+//! `sluice crds`, `sluice api-reference` and `sluice cli-reference`: regenerate the checked-in
+//! files that are derived from Rust types.
+
+mod manual;
+
+use std::path::{Path, PathBuf};
+
+use clap::Command;
+
+use crate::api::{crds, reference};
+use crate::cli::error::{CliError, render_error};
+
+/// Arguments of `sluice crds`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice crds --output crds && kubectl apply --server-side -f crds")]
+pub(in crate::cli) struct CrdsArgs {
+    /// Output directory.
+    #[arg(long, default_value = "crds")]
+    output: PathBuf,
+}
+
+/// Arguments of `sluice api-reference` and `sluice cli-reference`.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct ReferenceArgs {
+    /// Output file. Defaults to the corresponding page in docs/.
+    #[arg(long)]
+    output: Option<PathBuf>,
+}
+
+impl ReferenceArgs {
+    fn write(&self, page: &str, text: &str) -> Result<(), CliError> {
+        let file = self.output.as_deref();
+        write(file.unwrap_or_else(|| Path::new(page)), text)
+    }
+}
+
+pub(in crate::cli) fn cli_reference(
+    arguments: &ReferenceArgs,
+    command: Command,
+) -> Result<(), CliError> {
+    let text = manual::render(command).map_err(render_error)?;
+    arguments.write("docs/cli.md", &text)
+}
+
+pub(in crate::cli) fn reference(arguments: &ReferenceArgs) -> Result<(), CliError> {
+    let text = reference::render_reference().map_err(render_error)?;
+    arguments.write("docs/api.md", &text)
+}
+
+pub(in crate::cli) fn crds(arguments: &CrdsArgs) -> Result<(), CliError> {
+    for (name, yaml) in crds::render_crds().map_err(render_error)? {
+        write(&arguments.output.join(name), &yaml)?;
+    }
+    Ok(())
+}
+
+fn write(path: &Path, text: &str) -> Result<(), CliError> {
+    let failed = |source| CliError::Write {
+        path: path.display().to_string(),
+        source,
+    };
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder).map_err(failed)?;
+    }
+    std::fs::write(path, text).map_err(failed)
+}

@@ -1,0 +1,243 @@
+//! `sluice get`: shows the settings and problems of one limit or lock.
+
+use std::fmt::Write as _;
+
+use kube::api::DynamicObject;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::error::CliError;
+use crate::cli::output::format;
+use crate::cli::output::table::{Table, Tone, styled};
+use crate::cli::output::{self, Format, Output};
+use crate::cli::query::limits;
+use crate::cli::query::rows::{self, LimitRow};
+use crate::ledger::bounds::STATUS_SCHEMA;
+use crate::ledger::{LimitKind, LimitObject, Micros, later_format};
+
+/// Arguments of `sluice get`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice get matlab
+  sluice get lock/production -n team
+  sluice get build:worker-1 -o yaml")]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    named: TargetArgs,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// Details of one limit or lock.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Details {
+    #[serde(flatten)]
+    row: LimitRow,
+    /// The object's spec, unmodified.
+    spec: Value,
+    /// Highest fencing token issued so far.
+    last_token: u64,
+    /// Used slots that have not been refilled yet. Only for a limit with `decay`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    coming_back: Option<f64>,
+    /// Reason for the quarantine. Absent if not quarantined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quarantine: Option<String>,
+    /// A warning that the status has a newer schema version than this binary supports.
+    #[serde(skip)]
+    later: Option<String>,
+    /// UIDs of holders that an operator released. They are not counted again.
+    released: Vec<String>,
+    /// Status conditions.
+    conditions: Vec<ConditionRow>,
+    /// Per-worker limits, if this limit is a family.
+    workers: Vec<LimitRow>,
+}
+
+/// A status condition.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ConditionRow {
+    /// Condition type.
+    #[serde(rename = "type")]
+    kind: String,
+    /// Whether the condition's status is True.
+    holds: bool,
+    /// Machine-readable reason in CamelCase.
+    reason: String,
+    /// Human-readable message.
+    message: String,
+    /// Time of the last status transition.
+    since: String,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    let object = limits::get(&server, &target).await?;
+    let siblings = if limits::is_family(&object) {
+        let namespace = Some(target.namespace.as_str());
+        limits::list(&server.client, &server.clock, target.kind, namespace).await?
+    } else {
+        Vec::new()
+    };
+    if arguments.output.format == Format::Table {
+        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
+    }
+    let now = Micros(server.clock.micros());
+    let details = details(target.kind, object, &siblings, now);
+    arguments.output.one(&details, || text(&details))
+}
+
+/// Builds the details of a limit or lock. `siblings` are the limits of its namespace, which include
+/// its per-worker limits.
+fn details(
+    kind: LimitKind,
+    object: DynamicObject,
+    siblings: &[LimitObject],
+    now: Micros,
+) -> Details {
+    let spec = object.data["spec"].clone();
+    let limit = limits::read(kind, object, now);
+    let status = limit.status.read();
+    let conditions = status.into_iter().flat_map(|it| it.conditions.iter());
+    let ours = |it: &&LimitObject| it.owner.as_ref().is_some_and(|it| it.uid == limit.uid);
+    Details {
+        row: rows::limit(&limit),
+        spec,
+        last_token: status.map_or(0, |it| it.last_token.0),
+        coming_back: coming_back(&limit),
+        quarantine: limit.set_aside.as_ref().map(ToString::to_string),
+        later: status
+            .filter(|it| it.schema > STATUS_SCHEMA)
+            .map(|it| later_format(it.schema)),
+        released: limit.released.iter().map(ToString::to_string).collect(),
+        conditions: conditions
+            .map(|(kind, it)| ConditionRow {
+                kind: kind.to_string(),
+                holds: it.holds,
+                reason: it.reason.to_string(),
+                message: it.message.to_string(),
+                since: format::time(it.since),
+            })
+            .collect(),
+        workers: siblings.iter().filter(ours).map(rows::limit).collect(),
+    }
+}
+
+/// Returns the fractional number of used slots that have not been refilled yet.
+fn coming_back(limit: &LimitObject) -> Option<f64> {
+    limit.spec.read()?.decay?;
+    let level = limit.status.read()?.level;
+    Some(level.map_or(0.0, |it| it.parts as f64 / it.parts_per_slot.max(1) as f64))
+}
+
+fn text(details: &Details) -> String {
+    let row = &details.row;
+    let cli_target = format!("{} -n {}", row.short(), row.namespace);
+    let mut out = rows::limit_table(std::slice::from_ref(row), true);
+    // Writing to a String cannot fail.
+    let mut line = |text: String| {
+        let _ = writeln!(out, "{text}");
+    };
+    if row.ready != Some(true) {
+        line(styled(&row.message, Tone::Bad));
+    }
+    if let Some(used) = details.coming_back {
+        let decay = &details.spec["decay"];
+        line(format!(
+            "{used:.1} used slots are not refilled yet (refill rate: {} every {} s)",
+            decay["slots"], decay["perSeconds"]
+        ));
+    }
+    if let Some(why) = &details.later {
+        let message = format!("the status may be displayed incorrectly: {why}");
+        line(styled(&message, Tone::Notable));
+    }
+    if let Some(why) = &details.quarantine {
+        let message = format!(
+            "quarantined: {why}; run `sluice quarantine {cli_target} --end` to end the quarantine"
+        );
+        line(styled(&message, Tone::Notable));
+    }
+    for condition in &details.conditions {
+        let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated");
+        if condition.holds && !expected {
+            let message = format!("{}: {}", condition.kind, condition.message);
+            line(styled(&message, Tone::Notable));
+        }
+    }
+    if !details.released.is_empty() {
+        line(format!(
+            "released by an operator and no longer counted: {}",
+            details.released.join(", ")
+        ));
+    }
+    let mut settings = Table::new("SETTING VALUE");
+    for (name, value) in details.spec.as_object().into_iter().flatten() {
+        let value = match value {
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        settings.row([name.as_str().into(), value.into()]);
+    }
+    line(format!("\n{}", settings.render().trim_end()));
+    if !details.workers.is_empty() {
+        line(format!(
+            "\n{}",
+            rows::limit_table(&details.workers, false).trim_end()
+        ));
+    }
+    let hint = format!(
+        "\nrun `sluice holders {cli_target}` to list the holders, or `sluice queue {cli_target}` to list the queue"
+    );
+    line(styled(&hint, Tone::Faint));
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn limit(status: Value) -> DynamicObject {
+        let written = json!([
+            {"manager": "sluice", "operation": "Update", "subresource": "status", "time": "2026-11-21T10:00:00Z"},
+            {"manager": "kubectl", "operation": "Update", "time": "2026-11-21T11:00:00Z"},
+        ]);
+        let object = json!({
+            "apiVersion": "sluice.dev/v1alpha1",
+            "kind": "ConcurrencyLimit",
+            "metadata": {"name": "api", "namespace": "ns", "uid": "u", "resourceVersion": "1", "generation": 1,
+                "managedFields": written},
+            "spec": {"slots": 10, "decay": {"slots": 2, "perSeconds": 60}},
+            "status": status,
+        });
+        serde_json::from_value(object).unwrap()
+    }
+
+    #[test]
+    fn a_limit_with_decay_shows_the_slots_that_have_yet_to_come_back() {
+        let level = json!({"level": {"units": 150_000, "unitsPerSlot": 60_000}});
+        let ten = 1_795_255_200_u64;
+        for (status, seconds, in_use, expected) in [
+            (&level, 0, 3, "2.5 used slots"),
+            (&level, 30, 2, "1.5 used slots"),
+            (&level, 3_600, 0, "0.0 used slots"),
+            (&json!({}), 0, 0, "0.0 used slots"),
+        ] {
+            let now = Micros((ten + seconds) * 1_000_000);
+            let details = details(LimitKind::Limit, limit(status.clone()), &[], now);
+            assert_eq!(details.row.in_use, in_use);
+            let text = text(&details);
+            let line = format!("{expected} are not refilled yet (refill rate: 2 every 60 s)");
+            assert!(text.contains(&line), "{text}");
+        }
+    }
+}

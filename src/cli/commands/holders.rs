@@ -1,0 +1,86 @@
+//! `sluice holders`: lists the holders in the status of a limit or lock, with details from their
+//! pods, claims and Jobs.
+
+use crate::cli::args::target::qualified_args;
+use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::error::CliError;
+use crate::cli::output::Output;
+use crate::cli::query::request::{self, HolderInfo};
+use crate::cli::query::{limits, rows, unhealthy};
+use crate::controller::translate;
+use crate::ledger::{HolderKind, Micros};
+
+/// Arguments of `sluice holders`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice holders matlab
+  sluice holders build:worker-1 -n team
+  sluice holders lock/production -o json | jq -r '.items[].name'")]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    named: TargetArgs,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    let limit = translate::limit(target.kind, limits::get(&server, &target).await?);
+    let holders = |kind| {
+        let entries = rows::entries(&limit).map(|(lease, _)| lease);
+        request::keys(entries.filter(|it| it.kind == kind))
+    };
+    let mut holder_info = HolderInfo::new();
+    let mut notes = server.warnings([target.namespace.as_str()]).await;
+    for kind in [HolderKind::Pod, HolderKind::Claim, HolderKind::Job] {
+        let keys = holders(kind);
+        let known = request::lookup(&server.client, kind, &keys).await;
+        if known.len() < keys.len() {
+            notes.push(format!(
+                "you do not have permission to read some {}s, so their phases are missing",
+                kind.word()
+            ));
+        }
+        holder_info.extend(known);
+    }
+    let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
+    if is_family {
+        notes.push(format!(
+            "{target} is a family, so its holders are recorded in its per-worker limits; run `sluice get {}` to list those limits",
+            qualified_args(&target)
+        ));
+    }
+    let now = Micros(server.clock.micros());
+    if let Some(outside) = limit.counted_outside().filter(|it| it.units > 0) {
+        notes.push(format!("{target} has {}", outside.describe(now)));
+    }
+    if unhealthy::requires_proof(&limit) {
+        let mut report = unhealthy::inspect(&server.client, &[&limit], None, now).await;
+        report.unhealthy.retain(|it| it.needs_proof);
+        notes.extend(unhealthy::messages(&report.unhealthy));
+    }
+    let items = rows::holders(&limit, &holder_info);
+    for (kind, until) in [
+        (
+            "Job",
+            "a deleted Job keeps its slots until its pods have terminated",
+        ),
+        (
+            "SlotClaim",
+            "a claim that was deleted without a release keeps its slots until its lease would have expired",
+        ),
+    ] {
+        let is_gone = |it: &rows::HolderRow| it.phase.as_deref() == Some("Gone");
+        if items.iter().any(|it| it.kind == kind && is_gone(it)) {
+            notes.push(until.to_owned());
+        }
+    }
+    let table = || match items.as_slice() {
+        [] => format!("{target} has no holders\n"),
+        items => rows::holder_table(&limit, items, now),
+    };
+    arguments.output.list(&items, &notes, table)
+}

@@ -1,0 +1,55 @@
+//! `sluice limits`: lists limits and locks with the usage recorded in their status.
+
+use crate::cli::args::Scope;
+use crate::cli::error::CliError;
+use crate::cli::output;
+use crate::cli::output::Output;
+use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::{limits, rows};
+
+/// Arguments of `sluice limits`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice limits                                  in the current namespace
+  sluice limits -A                               in all namespaces
+  sluice limits -A -o json | jq '.items[] | select(.waiting > 0) | .key'")]
+pub(in crate::cli) struct Arguments {
+    /// List limits and locks in all namespaces.
+    #[arg(short = 'A', long)]
+    all_namespaces: bool,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let server = arguments.scope.open().await?;
+    let namespace = (!arguments.all_namespaces).then_some(server.namespace.as_str());
+    let mut found = limits::list_both(&server.client, &server.clock, namespace).await?;
+    found.sort_by_key(|it| (it.key.namespace.clone(), it.key.clone()));
+    let items: Vec<rows::LimitRow> = found.iter().map(rows::limit).collect();
+    let controllers = Controllers::read(&server.client, &server.clock).await;
+    let notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
+    if items.is_empty() && arguments.output.format == output::Format::Table {
+        if let Some(name) = namespace
+            && limits::namespace_is_missing(&server, name).await
+        {
+            return Err(limits::no_namespace(name));
+        }
+        let scope = namespace.map_or_else(String::new, |it| format!(" in namespace {it}"));
+        output::print_notes(&[format!(
+            "no limits or locks found{scope}; create a limit with `sluice create matlab --slots 3`"
+        )]);
+        return Ok(());
+    }
+    arguments.output.list(&items, &notes, || {
+        let displayed = items.iter().cloned();
+        let displayed = displayed.map(|it| {
+            let health = controllers.health_of(&it.namespace);
+            it.with_health(&health)
+        });
+        rows::limit_table(&displayed.collect::<Vec<_>>(), namespace.is_none())
+    })
+}

@@ -1,0 +1,216 @@
+//! `sluice queue`: lists the requests waiting for a limit or lock, in grant order.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::cli::args::{Scope, TargetArgs};
+use crate::cli::error::CliError;
+use crate::cli::output::format;
+use crate::cli::output::table::{Cell, Table, Tone};
+use crate::cli::output::{self, Format, Output};
+use crate::cli::query::request_status::request_status;
+use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::{limits, request, rows};
+use crate::ledger::{
+    HolderKind, LimitKey, Micros, Reason, RequestPhase, RequestStatus, Span, Waiter,
+};
+
+/// The time within which a healthy controller grants free slots.
+const GRANTED_WITHIN: Span = Span::seconds(3);
+
+/// Arguments of `sluice queue`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice queue matlab
+  sluice queue licences/matlab
+  sluice queue lock/production -o json | jq '.items | length'
+
+The queue is computed from the pods and claims that are currently waiting. It is ordered by priority, then by the slots that
+the namespace holds (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
+POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.")]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    named: TargetArgs,
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    max_priority: Option<i32>,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// A waiting request.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct QueueRow {
+    /// Queue position, starting at 1. Absent if the request cannot be granted even when slots are
+    /// free, or if you do not have permission to read all waiting requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) position: Option<usize>,
+    /// `Pod`, `SlotClaim` or `Job`.
+    kind: &'static str,
+    /// Namespace of the request.
+    namespace: String,
+    /// Name of the request.
+    pub(in crate::cli) name: String,
+    /// UID of the request.
+    uid: String,
+    /// Key of the limit or lock that the request is waiting for: the queried one, or one of its
+    /// per-worker limits.
+    key: String,
+    /// Holder description (`spec.holder`). Only for a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<String>,
+    /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    /// Number of slots requested. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slots: Option<u32>,
+    /// `exclusive` or `shared`. Only for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mode: Option<String>,
+    /// Priority. Higher values are granted first.
+    priority: i32,
+    /// Time at which the request started waiting.
+    since: String,
+    /// `Waiting`, `Granting` (its slots are free) or `Aborting` (its previous grant is being
+    /// cancelled).
+    state: &'static str,
+    /// Machine-readable reason in CamelCase.
+    pub(in crate::cli) reason: Cow<'static, str>,
+    /// Human-readable message.
+    message: String,
+    /// The message without counts, for the table.
+    #[serde(skip)]
+    brief: String,
+    #[serde(skip)]
+    needs_attention: bool,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (server, key) = arguments.named.open(&arguments.scope).await?;
+    let namespaces = BTreeSet::from([server.namespace.clone(), key.namespace.to_string()]);
+    let mut snapshot =
+        Snapshot::read(&server, &namespaces, Vec::new(), arguments.max_priority).await?;
+    let waiters = snapshot.ledger.waiters(&key);
+    let overdue: Vec<_> = waiters
+        .iter()
+        .filter(|it| it.kind != HolderKind::Claim && is_overdue(&snapshot, it))
+        .map(|it| (it.uid.clone(), it.namespace.clone()))
+        .collect();
+    snapshot.load_events(&server, overdue).await;
+    let items = queue(&snapshot, &waiters);
+    if !snapshot.has_read(&key) {
+        return Err(CliError::Missing(format!(
+            "permission denied reading {key}; ask a cluster administrator for the sluice-viewer role in namespace {}",
+            key.namespace
+        )));
+    }
+    // A missing limit is an error only if no request is waiting for it.
+    if items.is_empty() && !snapshot.limits.contains_key(&key) {
+        return Err(limits::missing(&server, &key).await);
+    }
+    let mut notes = snapshot.controllers.warnings([key.namespace.as_str()]);
+    notes.extend_from_slice(&snapshot.visibility.notes);
+    if arguments.output.format == Format::Table {
+        if items.is_empty() {
+            output::print_notes(&notes);
+            let limit = snapshot.limits.get(&key);
+            let waiting = limit.map_or(0, |it| rows::limit(it).waiting);
+            if waiting > 0 && snapshot.is_partly_read(&key) {
+                return output::print_line(&format!(
+                    "{} waiting for {key}; you do not have permission to read the queue",
+                    format::counted(waiting, "request")
+                ));
+            }
+            return output::print_line(&format!("no pods or claims are waiting for {key}"));
+        }
+        if let Some(state) = snapshot.limits.get(&key).and_then(rows::halted_state) {
+            output::print_notes(&[format!("{key} is {state}; nothing is being granted")]);
+        }
+    }
+    arguments.output.list(&items, &notes, || {
+        table(snapshot.now, &key, &items, &waiters)
+    })
+}
+
+/// Returns one row per waiting request.
+pub(in crate::cli) fn queue(snapshot: &Snapshot, waiters: &[Waiter]) -> Vec<QueueRow> {
+    waiters.iter().map(|it| row(snapshot, it)).collect()
+}
+
+fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
+    let status = request_status(snapshot, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
+    let (slots, mode) = waiter.amount.map(format::parts).unwrap_or_default();
+    let read = snapshot.requests.get(&waiter.uid);
+    QueueRow {
+        position: waiter
+            .position
+            .filter(|_| !snapshot.is_partly_read(&waiter.limit)),
+        kind: request::kind(waiter.kind),
+        namespace: waiter.namespace.to_string(),
+        name: waiter.name.to_string(),
+        uid: waiter.uid.to_string(),
+        key: waiter.limit.short(),
+        holder: read.and_then(|it| it.holder.clone()),
+        owner: read.and_then(|it| it.owner.clone()),
+        slots,
+        mode,
+        priority: waiter.priority,
+        since: format::time(waiter.arrival),
+        state: status.state,
+        reason: status.reason,
+        message: status.message,
+        brief: status.brief,
+        needs_attention: status.needs_attention,
+    }
+}
+
+/// Returns whether a request should have left the queue by now, because nothing visible blocks it.
+/// Only the controller's events can then explain the delay.
+fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
+    let status = snapshot.ledger.told(&waiter.uid, |_| true);
+    snapshot.now.since(waiter.arrival) >= GRANTED_WITHIN
+        && status.is_some_and(|it| {
+            it.phase() != RequestPhase::Waiting || it.reason() == Reason::LimitPending
+        })
+}
+
+fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) -> String {
+    let mut table =
+        Table::new("POSITION NAMESPACE NAME KEY WANTS PRIORITY WAITING HOLDER BLOCKED-BY");
+    for (item, waiter) in items.iter().zip(waiters) {
+        let tone = match item.needs_attention {
+            true => Tone::Bad,
+            false => Tone::Plain,
+        };
+        let position = item.position.map(|it| it.to_string());
+        table.row([
+            position.as_deref().unwrap_or("-").into(),
+            item.namespace.as_str().into(),
+            request::short(waiter.kind, &item.name).into(),
+            item.key.as_str().into(),
+            waiter.amount.map(format::amount).unwrap_or_default().into(),
+            item.priority.to_string().into(),
+            format::age(now, waiter.arrival).into(),
+            item.holder.as_deref().unwrap_or_default().into(),
+            Cell::toned(format!("{}: {}", item.reason, item.brief), tone),
+        ]);
+    }
+    let (own, short) = (key.namespace.as_str(), key.short());
+    table.keep_if(items.iter().any(|it| it.namespace != own), "NAMESPACE");
+    table.keep_if(items.iter().any(|it| it.key != short), "KEY");
+    table.keep_if(items.iter().any(|it| it.holder.is_some()), "HOLDER");
+    table.render()
+}
+
+#[cfg(test)]
+#[path = "queue_tests.rs"]
+mod tests;

@@ -1,0 +1,230 @@
+//! Tests for the rows of `sluice queue`.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::cli::args::target;
+use crate::cli::fixtures::{self, limit, lock, snapshot, waiting};
+use crate::cli::query::claims;
+
+fn slots(text: &str) -> Value {
+    json!({"sluice.dev/slots": text})
+}
+
+fn rows_of(snapshot: &Snapshot, key: &str) -> Vec<QueueRow> {
+    let key = target::parse(key, false, "team").unwrap();
+    queue(snapshot, &snapshot.ledger.waiters(&key))
+}
+
+/// Returns the position, name and reason of each row.
+fn summaries(snapshot: &Snapshot, key: &str) -> Vec<String> {
+    let rows = rows_of(snapshot, key).into_iter();
+    let summaries = rows.map(|it| {
+        let position = it.position.map_or("-".to_owned(), |it| it.to_string());
+        format!("{position} {} {}", it.name, it.reason)
+    });
+    summaries.collect()
+}
+
+#[test]
+fn the_queue_is_sorted_by_priority_then_age_then_uid() {
+    let gpu = limit("gpu", json!({"slots": 1}), &[("holder", 1)]);
+    let mut urgent = waiting("urgent", 5, slots("gpu"));
+    urgent.data["spec"]["priority"] = 9.into();
+    let mut humble = waiting("humble", 1, slots("gpu"));
+    humble
+        .metadata
+        .annotations
+        .as_mut()
+        .unwrap()
+        .insert("sluice.dev/priority".to_owned(), "-3".to_owned());
+    let pods = [
+        waiting("late", 4, slots("gpu")),
+        humble,
+        waiting("twin-b", 2, slots("gpu")),
+        waiting("twin-a", 2, slots("gpu")),
+        urgent,
+    ];
+    assert_eq!(
+        summaries(&snapshot(&[gpu], &pods), "gpu"),
+        [
+            "1 urgent WaitingForSlots",
+            "2 twin-a WaitingForSlots",
+            "3 twin-b WaitingForSlots",
+            "4 late WaitingForSlots",
+            "5 humble WaitingForSlots",
+        ]
+    );
+}
+
+#[test]
+fn a_request_that_cannot_be_granted_has_no_position() {
+    let gpu = limit("gpu", json!({"slots": 2}), &[("holder", 2)]);
+    let mut gated = waiting("gated", 1, slots("gpu"));
+    gated.data["spec"]["schedulingGates"] =
+        json!([{"name": "sluice.dev/slots"}, {"name": "other"}]);
+    let pods = [
+        gated,
+        waiting("next", 2, slots("gpu")),
+        waiting("missing", 3, slots("gpu, nowhere")),
+        waiting("huge", 4, slots("gpu=3")),
+    ];
+    let found = snapshot(&[gpu], &pods);
+    assert_eq!(
+        summaries(&found, "gpu"),
+        [
+            "1 next WaitingForSlots",
+            "- gated OtherGates",
+            "- missing LimitNotFound",
+            "- huge ExceedsLimit",
+        ]
+    );
+    assert_eq!(summaries(&found, "nowhere"), ["- missing LimitNotFound"]);
+}
+
+#[test]
+fn a_request_that_waits_for_another_limit_names_it() {
+    let gpu = limit("gpu", json!({"slots": 9}), &[]);
+    let db = limit("db", json!({"slots": 1}), &[("holder", 1)]);
+    let pods = [
+        waiting("both", 1, slots("gpu, db")),
+        waiting("fits", 2, slots("gpu")),
+    ];
+    let found = snapshot(&[gpu, db], &pods);
+    let rows = rows_of(&found, "gpu");
+    assert_eq!(
+        rows[0].message,
+        "limit team/db is full; 1 of 1 slots are held, 0 ahead; held in this namespace by holder"
+    );
+    assert_eq!(rows[0].brief, "limit team/db is full");
+    assert_eq!(
+        (rows[1].state, rows[1].reason.as_ref()),
+        ("Granting", "Granting")
+    );
+}
+
+#[test]
+fn a_family_shows_the_queues_of_its_workers() {
+    let family = limit("gpu", json!({"slots": 1, "perWorker": {}}), &[]);
+    let mut child = limit("gpu--a", json!({"slots": 1}), &[("holder", 1)]);
+    child.metadata.owner_references = Some(
+        serde_json::from_value(json!([{
+            "apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "name": "gpu",
+            "uid": "uid-ConcurrencyLimit-gpu", "controller": true,
+        }]))
+        .unwrap(),
+    );
+    let annotations = [("sluice.dev/parent-generation".to_owned(), "1".to_owned())];
+    child.metadata.annotations = Some(annotations.into());
+    let on = |name: &str, minute, worker: Option<&str>| {
+        let mut pod = waiting(name, minute, slots("gpu"));
+        if let Some(worker) = worker {
+            let labels = pod.metadata.labels.as_mut().unwrap();
+            labels.insert("sluice.dev/worker".to_owned(), worker.to_owned());
+        }
+        pod
+    };
+    let pods = [
+        on("first", 1, Some("a")),
+        on("lost", 2, None),
+        on("second", 3, Some("a")),
+    ];
+    let found = snapshot(&[family, child], &pods);
+    assert_eq!(
+        summaries(&found, "gpu"),
+        [
+            "1 first WaitingForSlots",
+            "2 second WaitingForSlots",
+            "- lost WorkerUnknown",
+        ]
+    );
+    let child = summaries(&found, "gpu:a");
+    assert_eq!(child.len(), 2, "{child:?}");
+}
+
+#[test]
+fn the_queues_of_a_lock_and_a_paused_limit_show_the_reasons() {
+    let door = lock("door", json!({}), &[("holder", "Shared")]);
+    let gpu = limit("gpu", json!({"slots": 9, "mode": "Paused"}), &[]);
+    let pods = [
+        waiting("alone", 1, json!({"sluice.dev/locks": "door"})),
+        waiting("shared", 2, json!({"sluice.dev/locks": "door:shared"})),
+        waiting("calm", 3, slots("gpu")),
+    ];
+    let found = snapshot(&[door, gpu], &pods);
+    let rows = rows_of(&found, "lock/door");
+    let modes: Vec<_> = rows
+        .iter()
+        .map(|it| (it.mode.as_deref().unwrap(), it.reason.as_ref()))
+        .collect();
+    assert_eq!(
+        modes,
+        [
+            ("exclusive", "WaitingForSlots"),
+            ("shared", "SlotsReserved")
+        ]
+    );
+    assert_eq!(summaries(&found, "gpu"), ["1 calm LimitPaused"]);
+}
+
+/// A request counts only towards the limit that blocks it, not every limit that it names. Metrics
+/// and live views use these numbers.
+#[test]
+fn a_request_counts_for_the_limit_that_it_waits_for() {
+    let gpu = limit("gpu", json!({"slots": 2}), &[("holder", 2)]);
+    let idle = limit("arnold", json!({"slots": 5}), &[]);
+    let still = limit("still", json!({"slots": 5, "mode": "Paused"}), &[]);
+    let mut gated = waiting("gated", 1, slots("gpu"));
+    gated.data["spec"]["schedulingGates"] =
+        json!([{"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}]);
+    let pods = [
+        gated,
+        waiting("both", 3, slots("gpu, arnold=4")),
+        waiting("second", 2, slots("gpu=2")),
+        waiting("calm", 4, slots("still=3, arnold")),
+    ];
+    let found = snapshot(&[gpu, idle, still], &pods);
+    let waits = found.ledger.waits();
+    let totals: Vec<_> = waits
+        .iter()
+        .map(|(key, it)| (key.text(), it.requests, it.slots))
+        .collect();
+    assert_eq!(
+        totals,
+        [("gpu".to_owned(), 2, 3), ("still".to_owned(), 1, 0)]
+    );
+    let first = waits.values().next().unwrap().since;
+    assert_eq!(format::time(first), "2026-11-21T10:02:00Z");
+}
+
+#[test]
+fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
+    let pooled = |name, minute, phase| {
+        let spec = json!({
+            "slots": [{"limit": "gpu", "slots": 1}], "reusable": true, "session": "s", "user": "u",
+        });
+        let grant = json!({
+            "kind": "ConcurrencyLimit", "namespace": "team", "key": "gpu", "uid": "uid-ConcurrencyLimit-gpu", "slots": 1,
+            "token": 1,
+        });
+        let grants = if phase == "Granted" {
+            vec![grant]
+        } else {
+            Vec::new()
+        };
+        let status = json!({"phase": phase, "attempt": 0, "copies": 1, "grants": grants});
+        claims::read(fixtures::claim(name, minute, spec, status), None).view
+    };
+    let mut gpu = limit("gpu", json!({"slots": 1}), &[("keeps", 1)]);
+    gpu.data["status"]["leases"][0]["kind"] = "Claim".into();
+    let gpu = fixtures::read(&gpu);
+    let views = vec![
+        pooled("keeps", 1, "Granted"),
+        pooled("wants-more", 2, "Pending"),
+        fixtures::pod(&waiting("pod", 3, slots("gpu"))).view,
+    ];
+    assert!(views.iter().all(claims::affects_order));
+    let found = Snapshot::of(vec![gpu], views, Vec::new(), fixtures::NOW);
+    let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
+    assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);
+}

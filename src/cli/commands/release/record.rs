@@ -1,0 +1,82 @@
+//! The audit event for a forced release. If the event cannot be created, nothing is released.
+
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
+use k8s_openapi::api::events::v1::Event;
+use kube::api::{Api, DynamicObject, PostParams};
+use serde_json::{Value, json};
+
+use super::ReleaseTarget;
+use crate::api::names;
+use crate::cli::args::Server;
+use crate::cli::args::kind;
+use crate::cli::error::{CliError, failed, render_error};
+use crate::client::random;
+use crate::ledger::{LimitKey, Micros};
+
+/// The `reportingController` of events created by this command.
+const REPORTER: &str = "sluice.dev/cli";
+
+/// Creates an event that records who released which slots, and why.
+pub(super) async fn record(
+    server: &Server,
+    target: &LimitKey,
+    object: &DynamicObject,
+    holder: &ReleaseTarget,
+    reason: &str,
+) -> Result<(), CliError> {
+    let user = user(server).await;
+    let holds = holder.holds.as_deref().unwrap_or_default();
+    let note = format!(
+        "{user} requested the release of {holds} from {holder}, whose termination is not confirmed: {reason}"
+    );
+    let now = Micros(server.clock.micros());
+    let event = event(target, object, &note, now);
+    let event: Event = serde_json::from_value(event).map_err(render_error)?;
+    let api: Api<Event> = Api::namespaced(server.client.clone(), target.namespace.as_str());
+    let created = api.create(&PostParams::default(), &event).await;
+    created.map(|_| ()).map_err(|source| {
+        let namespace = &target.namespace;
+        let what = format!(
+            "nothing was released: failed to create the audit event in namespace {namespace}"
+        );
+        failed(what, source)
+    })
+}
+
+/// Returns the user name that the API server authenticated.
+async fn user(server: &Server) -> String {
+    let reviews: Api<SelfSubjectReview> = Api::all(server.client.clone());
+    let review = SelfSubjectReview::default();
+    let response = reviews.create(&PostParams::default(), &review).await;
+    // The event is still useful without the name, which is also in the server's audit log.
+    let name = response.ok().and_then(|it| it.status?.user_info?.username);
+    name.unwrap_or_else(|| "an unknown user".to_owned())
+}
+
+fn event(target: &LimitKey, object: &DynamicObject, note: &str, now: Micros) -> Value {
+    let time = jiff::Timestamp::from_microsecond(i64::try_from(now.0).unwrap_or(0))
+        .unwrap_or(jiff::Timestamp::UNIX_EPOCH);
+    let (name, namespace) = (target.name.as_str(), target.namespace.as_str());
+    json!({
+        "apiVersion": "events.k8s.io/v1",
+        "kind": "Event",
+        "metadata": {
+            "name": format!("{name}.{:016x}", random::bits() >> 64),
+            "namespace": namespace,
+        },
+        "eventTime": format!("{time:.6}"),
+        "reportingController": REPORTER,
+        "reportingInstance": "sluice",
+        "action": "Release",
+        "reason": "ReleaseRequested",
+        "regarding": {
+            "apiVersion": names::API_VERSION,
+            "kind": kind::resource(target.kind).kind,
+            "namespace": namespace,
+            "name": name,
+            "uid": object.metadata.uid,
+        },
+        "note": note,
+        "type": "Warning",
+    })
+}

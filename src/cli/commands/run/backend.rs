@@ -1,0 +1,346 @@
+//! Adapter between the SDK and `sluice run`, `lock`, `acquire` and `rate-limit`.
+//!
+//! Translates command-line requests into SDK requests. [`super::acquire_error`] translates the
+//! SDK's errors.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kube::Config;
+use tokio::sync::{Mutex, OnceCell};
+
+use super::acquire_error;
+use super::held::{Held, RELEASE_TIMEOUT};
+use super::progress::INITIAL_DELAY;
+use super::request_args::{ValidatedRequest, key};
+use super::warnings::{self, Warn};
+use crate::api::request::{Amount, Mention, MentionKind};
+use crate::cli::args::target;
+use crate::cli::args::{Scope, Server};
+use crate::cli::error::{CliError, with_exit_code};
+use crate::cli::exit;
+use crate::cli::output;
+use crate::cli::output::table::printable;
+use crate::cli::query::limits;
+use crate::client::store::Wanted;
+use crate::client::{Client, Pod, Request, TryAcquireError};
+use crate::ledger::{LimitKey, LimitKind};
+
+/// Timeout for closing the client if nothing was granted. Slots granted later are freed when the
+/// lease expires.
+const EMPTY_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Minimum time allowed for connecting, so that a short `--timeout` does not fail where
+/// `--timeout 0` succeeds.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// How often a waiting command checks that a controller is running. Infrequent, because many
+/// commands may be waiting concurrently.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Acquires slots for a subcommand.
+///
+/// Connects lazily on the first request, so that `--timeout` and signals can interrupt a slow
+/// login.
+pub(in crate::cli) struct Backend {
+    scope: Scope,
+    config: Config,
+    namespace: String,
+    pod: Option<Pod>,
+    warn: Warn,
+    connected: OnceCell<Connected>,
+    /// Whether slots are held, in which case closing waits longer for their release.
+    granted: Arc<AtomicBool>,
+    /// The time of the last controller health check, and its warning if no controller is running.
+    controller_warning: Mutex<Option<(Instant, Option<String>)>>,
+}
+
+/// The level of detail in an explanation of why a request is waiting.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cli) enum Detail {
+    /// Includes the request and the claim names of all holders.
+    Full,
+    /// For a terminal status line: omits the request, and the long, random claim names of holders
+    /// that have a description.
+    Brief,
+}
+
+struct Connected {
+    client: Client,
+    server: Server,
+    since: Instant,
+}
+
+impl Backend {
+    /// Creates a backend. If `pod` is set, slots are held for the lifetime of that pod. `warn`
+    /// displays warnings about options.
+    pub(in crate::cli) async fn open(
+        scope: &Scope,
+        pod: Option<Pod>,
+        warn: Warn,
+    ) -> Result<Self, CliError> {
+        warnings::forward_from_sdk(warn);
+        let (config, namespace) = scope.config().await?;
+        Ok(Self {
+            scope: scope.clone(),
+            config,
+            namespace,
+            pod,
+            warn,
+            connected: OnceCell::new(),
+            granted: Arc::default(),
+            controller_warning: Mutex::default(),
+        })
+    }
+
+    async fn connected(&self) -> Result<&Connected, CliError> {
+        let connect = || async {
+            let builder = Client::builder().config(self.config.clone());
+            let mut builder = builder.namespace(self.namespace.clone());
+            if let Some(pod) = &self.pod {
+                builder = builder.pod(pod.clone());
+            }
+            Ok::<_, CliError>(Connected {
+                client: builder.connect().await?,
+                server: self.scope.open().await?,
+                since: Instant::now(),
+            })
+        };
+        self.connected.get_or_try_init(connect).await
+    }
+
+    /// Returns the namespace in which claims are created.
+    pub(in crate::cli) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Acquires slots and locks, waiting until they are granted.
+    pub(in crate::cli) async fn acquire(&self, ask: &ValidatedRequest) -> Result<Held, CliError> {
+        let (it, ask) = self.prepare(ask).await?;
+        let sdk_request = sdk_request(&it.client, &ask);
+        let result = if ask.timeout == Some(Duration::ZERO) {
+            sdk_request.try_acquire().await
+        } else {
+            sdk_request.acquire().await.map_err(TryAcquireError::from)
+        };
+        match result {
+            Ok(slots) => {
+                self.granted.store(true, Ordering::Relaxed);
+                if let Some((requested, (_, lease))) = ask.lease.zip(slots.lease())
+                    && lease < requested
+                {
+                    (self.warn)(&format!(
+                        "--lease is lowered from {} s to {} s, the maximum that a requested limit or lock allows (spec.leaseDurationSeconds)",
+                        requested.as_secs(),
+                        lease.as_secs()
+                    ));
+                }
+                Ok(Held {
+                    slots,
+                    namespace: self.namespace().to_owned(),
+                    granted: Arc::clone(&self.granted),
+                })
+            }
+            Err(error) => Err(acquire_error::to_cli_error(&it.server, &ask, error).await),
+        }
+    }
+
+    /// Consumes slots from a rate limit.
+    pub(in crate::cli) async fn take(&self, request: &ValidatedRequest) -> Result<(), CliError> {
+        let (it, request) = self.prepare(request).await?;
+        let keys: Vec<String> = request.mentions.iter().map(key).collect();
+        let slots = request.mentions.iter().find_map(|it| match it.amount {
+            Amount::Slots(slots) | Amount::Rate(slots) => Some(slots),
+            Amount::Shared | Amount::Exclusive => None,
+        });
+        let mut rate = it
+            .client
+            .rate_limit(keys)
+            .occupy(slots.unwrap_or(1))
+            .holder(request.holder.clone())
+            .if_missing(request.if_missing);
+        if let Some(priority) = request.priority {
+            rate = rate.priority(priority);
+        }
+        let result = match request.timeout {
+            Some(Duration::ZERO) => rate.try_acquire().await,
+            Some(timeout) => rate.timeout(timeout).acquire().await.map_err(Into::into),
+            None => rate.acquire().await.map_err(Into::into),
+        };
+        match result {
+            Ok(()) => {
+                self.granted.store(true, Ordering::Relaxed);
+                Ok(())
+            }
+            Err(error) => Err(acquire_error::to_cli_error(&it.server, &request, error).await),
+        }
+    }
+
+    /// Connects, and returns the request with its worker resolved and the elapsed time deducted
+    /// from its timeout.
+    async fn prepare(
+        &self,
+        request: &ValidatedRequest,
+    ) -> Result<(&Connected, ValidatedRequest), CliError> {
+        let started = Instant::now();
+        let preparing = async {
+            let connected = self.connected().await?;
+            let resolved = self.resolve_worker(request.clone()).await?;
+            for warning in &resolved.warnings {
+                (self.warn)(warning);
+            }
+            Ok::<_, CliError>((connected, resolved))
+        };
+        let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
+            return preparing.await;
+        };
+        let allowed = timeout.max(CONNECT_TIMEOUT_MIN);
+        let prepared = tokio::time::timeout(allowed, preparing).await;
+        let (connected, mut request) = prepared.map_err(|_| {
+            let seconds = allowed.as_secs_f64();
+            let message =
+                format!("{request}: timed out connecting to the API server after {seconds} s");
+            with_exit_code(exit::FAILED, message)
+        })??;
+        // A zero timeout would mean a single attempt.
+        let remaining = timeout.saturating_sub(started.elapsed());
+        request.timeout = Some(remaining.max(Duration::from_millis(1)));
+        Ok((connected, request))
+    }
+
+    /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as
+    /// they are for pods with a worker label.
+    async fn resolve_worker(
+        &self,
+        mut request: ValidatedRequest,
+    ) -> Result<ValidatedRequest, CliError> {
+        let Some(worker) = request.worker.take() else {
+            return Ok(request);
+        };
+        let server = &self.connected().await?.server;
+        let mut is_used = false;
+        for mention in request.mentions.iter_mut() {
+            if mention.kind() == MentionKind::Lock {
+                continue;
+            }
+            let found = limits::find(server, &limit_key(mention, self.namespace())).await;
+            // If the limit cannot be read, assume it is a family, since the request names a worker.
+            if found.map_or(true, |it| it.as_ref().is_some_and(limits::is_family)) {
+                let invalid = |reason| CliError::Usage(format!("--worker {worker}: {reason}"));
+                mention.key = mention.key.child(&worker).map_err(invalid)?;
+                is_used = true;
+            }
+        }
+        if !is_used {
+            request.warnings.push(format!(
+                "--worker {worker} has no effect, because no requested limit has perWorker"
+            ));
+        }
+        Ok(request)
+    }
+
+    /// Explains in one line why a request is still waiting. Empty if the reason is not known yet.
+    pub(in crate::cli) async fn explain_wait(
+        &self,
+        request: &ValidatedRequest,
+        waited: Duration,
+        detail: Detail,
+    ) -> String {
+        // Stay silent for now: a credential plugin may be prompting on the terminal.
+        let connected = self.connected.get();
+        let Some(Connected { client, server, .. }) =
+            connected.filter(|it| it.since.elapsed() >= INITIAL_DELAY)
+        else {
+            return String::new();
+        };
+        let Ok(request) = self.resolve_worker(request.clone()).await else {
+            return String::new();
+        };
+        let prefix = match detail {
+            Detail::Full => format!("waiting for {request}"),
+            Detail::Brief => "waiting".to_owned(),
+        };
+        let mut controller_warning = self.controller_warning.lock().await;
+        if controller_warning
+            .as_ref()
+            .is_none_or(|it| it.0.elapsed() >= HEALTH_CHECK_INTERVAL)
+        {
+            *controller_warning = Some((
+                Instant::now(),
+                acquire_error::controller_warning(server, &request).await,
+            ));
+        }
+        if let Some((_, Some(reason))) = &*controller_warning {
+            return format!("{prefix}: {reason}");
+        }
+        let wanted = request.mentions.iter().map(|it| Wanted {
+            lock: it.kind() == MentionKind::Lock,
+            key: key(it),
+        });
+        let explain_wait = match detail {
+            Detail::Full => client.obstacles(wanted.collect(), waited).await,
+            Detail::Brief => client.brief_obstacles(wanted.collect(), waited).await,
+        };
+        // Holder descriptions come from other users and must be escaped.
+        printable(&format!("{prefix}: {explain_wait}"))
+    }
+
+    /// Closes the client, waiting for in-flight releases.
+    pub(in crate::cli) async fn close(self) {
+        let Some(Connected { client, .. }) = self.connected.into_inner() else {
+            return;
+        };
+        let timeout = match self.granted.load(Ordering::Relaxed) {
+            true => RELEASE_TIMEOUT,
+            false => EMPTY_CLOSE_TIMEOUT,
+        };
+        let report = client.close(timeout).await;
+        if !report.is_clean() {
+            output::print_stderr(format_args!(
+                "timed out releasing {}; the slots are freed when the lease expires",
+                [report.held, report.unreleased].concat().join(", ")
+            ));
+        }
+    }
+}
+
+/// Builds the equivalent SDK request.
+fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
+    let mut sdk_request = client.request();
+    for mention in &ask.mentions {
+        let key = key(mention);
+        sdk_request = match mention.amount {
+            // Arguments never contain rates; `sluice rate-limit` uses `take` instead.
+            Amount::Slots(slots) | Amount::Rate(slots) => sdk_request.slots(key, slots),
+            Amount::Exclusive => sdk_request.lock(key),
+            Amount::Shared => sdk_request.lock_shared(key),
+        };
+    }
+    sdk_request = sdk_request
+        .holder(ask.holder.clone())
+        .if_missing(ask.if_missing);
+    if let Some(timeout) = ask.timeout.filter(|it| !it.is_zero()) {
+        sdk_request = sdk_request.timeout(timeout);
+    }
+    if let Some(lease) = ask.lease {
+        sdk_request = sdk_request.lease(lease);
+    }
+    if let Some(priority) = ask.priority {
+        sdk_request = sdk_request.priority(priority);
+    }
+    if let Some(name) = &ask.only_latest {
+        sdk_request = sdk_request.only_latest(name);
+    }
+    sdk_request
+}
+
+/// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
+pub(super) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
+    let kind = match mention.kind() {
+        MentionKind::Limit => LimitKind::Limit,
+        MentionKind::Lock => LimitKind::Lock,
+    };
+    let namespace = mention.namespace.as_deref().unwrap_or(namespace);
+    target::of(kind, namespace, &mention.key)
+}

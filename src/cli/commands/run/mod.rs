@@ -1,0 +1,176 @@
+//! `sluice run` and `sluice lock`: run a command only while slots and locks are held.
+//!
+//! - [`request_args`], [`progress`], [`warnings`]: the request, progress output while waiting, and
+//!   warnings about ineffective options.
+//! - [`backend`], [`held`], [`acquire_error`]: the SDK adapter, the held slots, and acquisition
+//!   errors.
+//! - [`supervise`], [`survivors`]: supervision of the running command, and of processes that
+//!   outlive it.
+//! - [`guardian`], [`guardian_main`], [`ipc`]: the watchdog process that spawns the command,
+//!   reports its exit status, and terminates it before the lease expires.
+//! - [`signals`], [`signal_log`], [`witness`]: signal handling and forwarding without duplicates.
+//! - [`processes`], [`signal_access`]: the command's descendants, and those that cannot be
+//!   signalled.
+//! - [`descriptors`]: inherited file descriptors that belong to the command.
+//! - [`deadlines`], [`clock`]: when the command must be terminated.
+//! - [`platform`]: selects the Linux or macOS code path.
+//!
+//! The controller makes all decisions about slots. Tested against a real control plane in
+//! `tests/it/cli/run.rs`.
+
+mod acquire_error;
+pub(in crate::cli) mod backend;
+pub(in crate::cli) mod clock;
+pub(in crate::cli) mod deadlines;
+pub(in crate::cli) mod descriptors;
+pub(in crate::cli) mod guardian;
+pub(in crate::cli) mod guardian_main;
+pub(in crate::cli) mod held;
+pub(in crate::cli) mod ipc;
+pub(in crate::cli) mod platform;
+pub(in crate::cli) mod processes;
+pub(in crate::cli) mod progress;
+pub(in crate::cli) mod request_args;
+mod signal_access;
+mod signal_log;
+pub(in crate::cli) mod signals;
+mod supervise;
+mod survivors;
+pub(in crate::cli) mod warnings;
+pub(in crate::cli) mod witness;
+
+use std::ffi::OsString;
+
+use crate::cli::args::Scope;
+use crate::cli::error::CliError;
+use crate::cli::exit;
+use crate::client::Pod;
+use backend::Backend;
+use request_args::{AcquireOptions, RequestArgs};
+use signals::Signals;
+
+/// Help text shared by both subcommands.
+const ENVIRONMENT: &str = "\
+CMD receives the environment variables SLUICE_TOKENS, SLUICE_LOCK_TOKENS and SLUICE_CLAIM. Tokens
+have the form db=1795255800000042,matlab=1795255800000007, and increase with every grant.
+
+CMD runs with the same terminal, process group and signals as it would without Sluice. When CMD
+exits, `sluice` releases the slots and exits with the same status; processes that CMD leaves behind
+keep running. If CMD is killed by a signal, `sluice` holds the slots until the processes that CMD
+started have exited, except those in a separate session. Another Ctrl-C or SIGTERM stops them.
+
+If the slots are lost, Sluice sends SIGTERM to CMD and all its descendants, then SIGKILL before
+anyone else can acquire the slots. This works even if `sluice` itself is stopped or killed. On
+macOS, Sluice can miss a process whose parent exited within two seconds of starting it, unless
+`ps -E` shows SLUICE_CLAIM in its environment.
+
+Sluice cannot stop processes that run as another user. `sluice lock production -- sudo ./deploy.sh`
+prints a warning at startup, and keeps running if the slots are lost. Run `sluice` itself with
+`sudo` instead.
+
+If you suspend CMD with Ctrl-Z, resume it before the lease expires, or it is terminated.";
+
+/// Arguments of `sluice run`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = format!("\
+Examples:
+  sluice run --slots matlab=2,db --lock deploy-db --timeout 10m --lease 60s -- make deploy
+  sluice run --slots licences/matlab --holder 'nightly report' -- ./report.sh
+  sluice run --slots build --worker worker-1 --timeout 0 -- make
+  sluice run --slots db --pod -- ./serve    # hold the slots for the lifetime of the pod
+
+{ENVIRONMENT}
+
+{}", exit::HELP))]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    request: RequestArgs,
+    #[command(flatten)]
+    command_args: CommandArgs,
+}
+
+/// Arguments of `sluice lock`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = format!("\
+Examples:
+  sluice lock deploy-db -- ./migrate.sh
+  sluice lock schema:shared --timeout 5m -- psql -f report.sql
+
+This is shorthand for `sluice run --lock NAME`.
+
+{ENVIRONMENT}
+
+{}", exit::HELP))]
+pub(in crate::cli) struct LockArguments {
+    /// Lock to acquire, such as deploy-db, or schema:shared for a shared lock.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    acquire: AcquireOptions,
+    #[command(flatten)]
+    command_args: CommandArgs,
+}
+
+/// The command to run and its options.
+#[derive(Debug, clap::Args)]
+struct CommandArgs {
+    /// Hold the slots for the lifetime of this pod, without renewals and across container restarts.
+    /// Requires the environment variables SLUICE_POD_NAME, SLUICE_POD_UID and SLUICE_CONTAINER.
+    #[arg(long, help_heading = "Request")]
+    pod: bool,
+    #[command(flatten)]
+    options: RunOptions,
+    /// Command to run, and its arguments.
+    #[arg(
+        value_name = "CMD",
+        required = true,
+        last = true,
+        help_heading = "Arguments"
+    )]
+    command: Vec<OsString>,
+}
+
+/// Output and connection options shared by the commands that acquire slots.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct RunOptions {
+    /// Do not print progress, or an error if the slots are not granted in time; check the exit code
+    /// instead.
+    #[arg(short, long, help_heading = "Options")]
+    pub(in crate::cli) quiet: bool,
+    #[command(flatten)]
+    pub(in crate::cli) scope: Scope,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
+    run_with_slots(arguments.request, &arguments.command_args).await
+}
+
+pub(in crate::cli) async fn lock(arguments: LockArguments) -> Result<u8, CliError> {
+    let request_args = RequestArgs::locks(arguments.name, arguments.acquire);
+    run_with_slots(request_args, &arguments.command_args).await
+}
+
+/// Acquires slots, runs the command, and releases the slots.
+async fn run_with_slots(
+    request_args: RequestArgs,
+    command_args: &CommandArgs,
+) -> Result<u8, CliError> {
+    let request = request_args.validate(&progress::default_holder(&command_args.command))?;
+    let pod = command_args.pod.then(Pod::from_env).transpose();
+    let pod = pod.map_err(|reason| CliError::Usage(format!("--pod: {reason}")))?;
+    processes::reap_zombies();
+    let mut signals = Signals::listen()?;
+    signals.forward_blocked();
+    let backend = Backend::open(&command_args.options.scope, pod, warnings::print).await?;
+    let acquiring = backend.acquire(&request);
+    let quiet = command_args.options.quiet;
+    let result = match progress::with_progress(acquiring, &backend, &request, &mut signals, quiet)
+        .await
+    {
+        Ok(held) => supervise::supervise(held, &command_args.command, &mut signals, quiet).await,
+        Err(error) => Err(error.unless_quiet(quiet)),
+    };
+    // If a release fails, the slots are freed when the lease expires.
+    let _ = signals.unless_interrupted(backend.close()).await;
+    result
+}

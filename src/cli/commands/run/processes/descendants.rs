@@ -1,0 +1,121 @@
+//! Tracks a command's processes: the descendants of a root process, and those with the claim name
+//! in their environment.
+//!
+//! Without a subreaper, a process stops being a descendant when its parent exits, and macOS may
+//! hide the environment of system programs. Once found, a process is therefore tracked until it
+//! exits.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::{Identity, Pid, Process, ProcessTable, descendants_of, table};
+use crate::cli::commands::run::platform;
+
+/// Interval between scans on systems without a subreaper. Each scan spawns `ps`.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The direct and indirect children of a root process.
+pub(in crate::cli) struct Descendants {
+    table: &'static dyn ProcessTable,
+    root: Pid,
+    /// The claim name to search environments for. Empty to disable the search.
+    claim: String,
+    known: BTreeSet<Identity>,
+    scanned_at: Instant,
+}
+
+impl Descendants {
+    /// Starts tracking the descendants of `root`, and the processes that run under `claim`.
+    pub(in crate::cli) fn new(root: Pid, claim: &str) -> Self {
+        Self {
+            table: table(),
+            root,
+            claim: claim.to_owned(),
+            known: BTreeSet::new(),
+            scanned_at: Instant::now(),
+        }
+    }
+
+    /// Returns the processes that are still running, excluding the root.
+    pub(in crate::cli) fn running(&mut self) -> Vec<Pid> {
+        let marked = match self.claim.as_str() {
+            "" => Vec::new(),
+            claim => self.table.with_variable(&format!("SLUICE_CLAIM={claim}")),
+        };
+        self.scan(&marked)
+    }
+
+    /// Periodically records new descendants before they can become orphans. Does nothing where orphans are adopted.
+    pub(in crate::cli) fn refresh(&mut self) {
+        if !platform::is_linux() && self.scanned_at.elapsed() >= SCAN_INTERVAL {
+            self.scan(&[]);
+        }
+    }
+
+    fn scan(&mut self, marked: &[Pid]) -> Vec<Pid> {
+        self.scanned_at = Instant::now();
+        let mut all = self.table.processes();
+        if all.is_empty() {
+            // The table was unreadable, which does not prove that anything exited.
+            return Vec::new();
+        }
+        let is_ours =
+            |it: &&Process| marked.contains(&it.pid) || self.known.contains(&it.identity());
+        let mut found: Vec<Pid> = all.iter().filter(is_ours).map(|it| it.pid).collect();
+        found.push(self.root);
+        found.extend(descendants_of(&all, &found));
+        all.retain(|it| it.pid != self.root && found.contains(&it.pid) && !it.has_exited());
+        self.known = all.iter().map(Process::identity).collect();
+        self.known.iter().map(|it| it.pid()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+
+    use super::super::ps::Ps;
+    use super::super::{force_kill, terminate};
+    use super::*;
+
+    fn tracked_by_ps(root: Pid) -> Descendants {
+        Descendants {
+            table: &Ps,
+            ..Descendants::new(root, "")
+        }
+    }
+
+    #[test]
+    fn an_orphan_that_ignores_term_is_still_found_for_the_kill() {
+        let script = r#"sh -c 'trap "" TERM; echo $$; exec sleep 60' & wait"#;
+        let mut shell = Command::new("sh");
+        let shell = shell.args(["-c", script]).stdout(Stdio::piped());
+        let mut shell = shell.spawn().unwrap();
+        let root = Pid::from_raw(i32::try_from(shell.id()).unwrap());
+        let mut lines = BufReader::new(shell.stdout.take().unwrap()).lines();
+        let orphan = Pid::from_raw(lines.next().unwrap().unwrap().parse().unwrap());
+        let mut descendants = tracked_by_ps(root);
+        assert_eq!(descendants.running(), [orphan]);
+
+        terminate(&[root, orphan]);
+        shell.wait().unwrap();
+        assert_eq!(tracked_by_ps(root).running(), []);
+        assert_eq!(descendants.running(), [orphan]);
+
+        force_kill(&descendants.running());
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while !descendants.running().is_empty() {
+            assert!(Instant::now() < deadline, "the orphan is still running");
+        }
+    }
+
+    #[test]
+    fn a_reused_process_id_is_not_a_descendant() {
+        let mut descendants = tracked_by_ps(Pid::from_raw(i32::MAX));
+        descendants
+            .known
+            .insert(Identity(Pid::this().as_raw(), Some(1)));
+        assert_eq!(descendants.running(), []);
+    }
+}

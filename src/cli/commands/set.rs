@@ -1,0 +1,148 @@
+//! `sluice set`: updates a limit. Shrinking a limit does not affect current holders, which the
+//! output points out.
+
+use kube::api::DynamicObject;
+use serde_json::json;
+
+use crate::cli::args::{Scope, Server, TargetArgs};
+use crate::cli::error::CliError;
+use crate::cli::output;
+use crate::cli::output::format;
+use crate::cli::query::{family, limits, rows};
+use crate::controller::translate;
+use crate::ledger::{LimitKey, LimitKind};
+
+/// Maximum number of slots of a limit.
+const SLOTS_MAX: i32 = 1_000_000;
+
+/// Arguments of `sluice set`.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Arguments {
+    #[command(subcommand)]
+    what: SetCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum SetCommand {
+    /// Set the number of slots of a limit.
+    Slots(SetSlotsArgs),
+}
+
+/// Arguments of `sluice set slots`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice set slots matlab 8
+  sluice set slots build:worker-1 4    # one worker of a per-worker limit
+  sluice set slots matlab 0 -n team    # stop granting; holders keep their slots")]
+struct SetSlotsArgs {
+    #[command(flatten)]
+    named: TargetArgs,
+    /// New number of slots.
+    #[arg(value_name = "N", allow_negative_numbers = true, value_parser = parse_slots)]
+    slots: i32,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// Parses the new slot count. A sign is rejected, because `+5` could mean five more.
+fn parse_slots(text: &str) -> Result<i32, String> {
+    let number = text.parse().ok().filter(|it| (0..=SLOTS_MAX).contains(it));
+    if text.starts_with(['+', '-']) {
+        return Err("expected the new total number of slots, without a sign".to_owned());
+    }
+    number.ok_or_else(|| format!("expected an integer from 0 to {SLOTS_MAX}"))
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let SetCommand::Slots(arguments) = arguments.what;
+    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    if target.kind == LimitKind::Lock {
+        return Err(CliError::Usage(format!(
+            "{target} is a lock and has no slots; to specify a limit, omit lock/"
+        )));
+    }
+    slots(&server, &target, arguments.slots).await
+}
+
+async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), CliError> {
+    let object = limits::find(server, target).await?;
+    if let Some(family) = family::family(server, target, object.as_ref()).await? {
+        let worker = family.worker.as_str();
+        let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
+        limits::merge(server, &family.target, &family.object, patch).await?;
+        let slots = counted(slots);
+        return output::print_line(&format!(
+            "worker {worker} of {} now has {slots} (spec.perWorker.overrides)",
+            family.target
+        ));
+    }
+    let Some(object) = object else {
+        return Err(limits::missing(server, target).await);
+    };
+    let before = object.data["spec"]["slots"].as_i64();
+    let patch = json!({"spec": {"slots": slots}});
+    let changed = limits::merge(server, target, &object, patch).await?;
+    output::print_line(&describe_change(target, &changed, before, slots))
+}
+
+/// Describes the new slot count and its effect on current holders.
+fn describe_change(
+    target: &LimitKey,
+    changed: &DynamicObject,
+    before: Option<i64>,
+    slots: i32,
+) -> String {
+    let held = rows::held(&translate::limit(target.kind, changed.clone()));
+    let was = before.map_or_else(String::new, |before| format!(" (was {before})"));
+    let mut text = format!("{target} now has {}{was}", counted(slots));
+    if held > u64::try_from(slots).unwrap_or(0) {
+        text.push_str(&format!(
+            "; usage is {held}, so no new requests are granted until it fits the limit"
+        ));
+    }
+    if limits::is_family(changed) {
+        text.push_str("; this applies to each worker without an override");
+    }
+    text
+}
+
+fn counted(slots: i32) -> String {
+    format::counted(u64::try_from(slots).unwrap_or(0), "slot")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::args::target;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn a_number_with_a_sign_is_refused() {
+        assert_eq!(parse_slots("5"), Ok(5));
+        for (text, expected) in [
+            ("+5", "a sign"),
+            ("-1", "a sign"),
+            ("1000001", "0 to"),
+            ("a", "0 to"),
+        ] {
+            let message = parse_slots(text).unwrap_err();
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+
+    #[test]
+    fn after_shrinking_a_limit_the_message_counts_the_held_slots() {
+        let target = target::parse("gpu", false, "team").unwrap();
+        let object = fixtures::limit("gpu", json!({"slots": 2}), &[("a", 1), ("b", 2)]);
+        assert_eq!(
+            describe_change(&target, &object, Some(5), 2),
+            "limit team/gpu now has 2 slots (was 5); usage is 3, so no new requests are granted until it fits the limit"
+        );
+        let object = fixtures::limit("gpu", json!({"slots": 8}), &[("a", 1)]);
+        assert_eq!(
+            describe_change(&target, &object, Some(2), 8),
+            "limit team/gpu now has 8 slots (was 2)"
+        );
+    }
+}

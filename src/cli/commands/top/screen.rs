@@ -1,0 +1,413 @@
+//! Rendering and key handling for `sluice top`. Makes no API requests.
+
+use ratatui::Frame;
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::layout::{Constraint, Layout};
+use ratatui::style::{Color, Modifier, Style};
+use ratatui::text::Line as Text;
+use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
+
+use super::columns;
+use crate::cli::live::limit_row::LiveLimitRow;
+use crate::cli::live::request_row::RequestRow;
+use crate::cli::live::views::{Route, View};
+use crate::cli::output::format::{self, Time};
+use crate::cli::output::table::printable;
+use crate::cli::query::explain::Explanation;
+use crate::ledger::Micros;
+
+/// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
+const PROBLEMS_MAX: usize = 3;
+
+/// The number of columns that word wrapping may leave unused at the end of a line.
+const WORD_WIDTH: usize = 12;
+
+const LIMIT_COLUMNS: [&str; 8] = [
+    "NAMESPACE",
+    "KEY",
+    "",
+    "IN-USE",
+    "SLOTS",
+    "WAITING",
+    "SINCE",
+    "STATE",
+];
+
+const REQUEST_COLUMNS: [&str; 7] = ["PLACE", "NAMESPACE", "NAME", "OWNER", "SLOTS", "SINCE", ""];
+
+/// The effect of a key press.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum KeyAction {
+    /// Exit `sluice top`.
+    Quit,
+    /// Rebuild the view.
+    Refresh,
+    Ignore,
+}
+
+/// The state of the screen.
+#[derive(Debug, Default)]
+pub(super) struct Screen {
+    namespace: Option<String>,
+    /// The navigation stack. Escape pops the last entry.
+    history: Vec<Route>,
+    /// The search query, while it is being typed.
+    query: Option<String>,
+    view: Option<View>,
+    now: Micros,
+    /// Reasons why nothing is being granted, displayed at the top.
+    warnings: Vec<String>,
+    notes: Vec<String>,
+    selected: usize,
+}
+
+impl Screen {
+    pub(super) fn new(namespace: Option<String>) -> Self {
+        Self {
+            namespace,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
+    }
+
+    /// Returns the current route.
+    pub(super) fn route(&self) -> &Route {
+        self.history.last().unwrap_or(&Route::All)
+    }
+
+    /// Replaces the displayed view.
+    pub(super) fn set_view(
+        &mut self,
+        view: View,
+        now: Micros,
+        warnings: Vec<String>,
+        notes: &[String],
+    ) {
+        self.view = Some(view);
+        self.now = now;
+        self.warnings = warnings;
+        self.notes = notes.to_vec();
+        self.selected = self.selected.min(self.row_routes().len().saturating_sub(1));
+    }
+
+    pub(super) fn press(&mut self, key: KeyEvent) -> KeyAction {
+        if key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL) {
+            return KeyAction::Quit;
+        }
+        if self.query.is_some() {
+            return self.on_search_key(key.code);
+        }
+        match key.code {
+            KeyCode::Char('q') => return KeyAction::Quit,
+            KeyCode::Esc if self.history.is_empty() => return KeyAction::Quit,
+            KeyCode::Esc | KeyCode::Backspace | KeyCode::Left => {
+                self.selected = 0;
+                if self.history.pop().is_none() {
+                    return KeyAction::Ignore;
+                }
+            }
+            KeyCode::Enter | KeyCode::Right => {
+                match self.row_routes().into_iter().nth(self.selected) {
+                    Some(route) => self.open(route),
+                    None => return KeyAction::Ignore,
+                }
+            }
+            KeyCode::Char('/') => self.query = Some(String::new()),
+            KeyCode::Down | KeyCode::Char('j') => {
+                let last = self.row_routes().len().saturating_sub(1);
+                self.selected = self.selected.saturating_add(1).min(last);
+            }
+            KeyCode::Up | KeyCode::Char('k') => self.selected = self.selected.saturating_sub(1),
+            _ => {}
+        }
+        KeyAction::Refresh
+    }
+
+    /// Handles a key in search mode, updating the results incrementally.
+    fn on_search_key(&mut self, key: KeyCode) -> KeyAction {
+        let mut text = self.query.take().unwrap_or_default();
+        if matches!(self.route(), Route::Search(_)) {
+            self.history.pop();
+        }
+        match key {
+            KeyCode::Esc => return KeyAction::Refresh,
+            KeyCode::Char(character) => text.push(character),
+            KeyCode::Backspace => {
+                text.pop();
+            }
+            _ => {}
+        }
+        if !text.is_empty() {
+            self.open(Route::Search(text.clone()));
+        }
+        if key != KeyCode::Enter {
+            self.query = Some(text);
+        }
+        KeyAction::Refresh
+    }
+
+    fn open(&mut self, route: Route) {
+        self.selected = 0;
+        self.history.push(route);
+    }
+
+    /// Returns the route that each row opens, in row order.
+    fn row_routes(&self) -> Vec<Route> {
+        match &self.view {
+            Some(View::All(all)) => all.limits.iter().filter_map(limit).collect(),
+            Some(View::Found(found)) => {
+                let limits = found.limits.iter().filter_map(limit);
+                let requests = found.requests.iter().filter_map(request);
+                limits.chain(requests).collect()
+            }
+            Some(View::Limit(it)) => {
+                let people = it.holders.iter().chain(&it.queue);
+                people.filter_map(request).collect()
+            }
+            Some(View::Why(_) | View::Gone { .. }) | None => Vec::new(),
+        }
+    }
+
+    pub(super) fn draw(&self, frame: &mut Frame<'_>) {
+        let warnings = self.warnings.iter();
+        let warnings = Paragraph::new(warnings.map(Text::raw).collect::<Vec<_>>());
+        let warnings = warnings
+            .style(Style::new().fg(Color::Red))
+            .wrap(Wrap { trim: true });
+        let width = frame.area().width;
+        let lines: usize = self.warnings.iter().map(|it| lines(it, width)).sum();
+        let problems = self.problems();
+        let heights = [
+            Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
+            Constraint::Length(1),
+            Constraint::Length(u16::try_from(problems.len()).unwrap_or(0)),
+            Constraint::Min(1),
+            Constraint::Length(1),
+        ];
+        let [first, head, problem_area, body, foot] = Layout::vertical(heights).areas(frame.area());
+        let bold = Style::new().add_modifier(Modifier::BOLD);
+        frame.render_widget(warnings, first);
+        frame.render_widget(Text::styled(self.title(), bold), head);
+        let red = Style::new().fg(Color::Red);
+        frame.render_widget(Paragraph::new(problems.join("\n")).style(red), problem_area);
+        let mut state = TableState::new();
+        match &self.view {
+            Some(View::Why(detail)) => {
+                let text =
+                    Paragraph::new(format_explanation(&detail.answer)).wrap(Wrap { trim: false });
+                frame.render_widget(text, body);
+            }
+            Some(View::All(_) | View::Found(_) | View::Limit(_)) => {
+                state.select(Some(self.selected));
+                frame.render_stateful_widget(self.table(body.width), body, &mut state);
+            }
+            Some(View::Gone { .. }) | None => {}
+        }
+        let (text, style) = match (&self.query, self.notes.first()) {
+            (Some(text), _) => (format!("search: {text}_"), Style::new()),
+            (None, Some(note)) => (printable(note), Style::new().fg(Color::Yellow)),
+            (None, None) => (
+                "Enter: open  Escape: back  /: search  q: quit".to_owned(),
+                Style::new().fg(Color::DarkGray),
+            ),
+        };
+        frame.render_widget(Text::styled(text, style), foot);
+    }
+
+    /// Returns one line per problem that needs user action.
+    fn problems(&self) -> Vec<String> {
+        let Some(View::All(all)) = &self.view else {
+            return Vec::new();
+        };
+        let lines = all.trouble.iter().take(PROBLEMS_MAX);
+        let lines = lines.map(|it| printable(&format!("{}: {}", it.who, it.message)));
+        lines.collect()
+    }
+
+    fn title(&self) -> String {
+        let at = format::time(self.now);
+        let scope = match &self.namespace {
+            Some(namespace) => format!("namespace {namespace}"),
+            None => "all namespaces".to_owned(),
+        };
+        match &self.view {
+            None => "loading…".to_owned(),
+            Some(View::All(all)) => {
+                let count = all.limits.len().saturating_add(all.more);
+                format!(
+                    "{scope}: {}, {} waiting  {at}",
+                    format::limits_and_locks(count),
+                    all.waiting
+                )
+            }
+            Some(View::Limit(it)) => {
+                let line = &it.line;
+                let state = match line.state.as_str() {
+                    "" => String::new(),
+                    state => format!(", {state}"),
+                };
+                format!(
+                    "{} {}/{}: {} in use of {}, {} waiting{state}  {at}",
+                    line.kind,
+                    line.namespace,
+                    line.key,
+                    line.in_use,
+                    slots(line),
+                    line.blocked
+                )
+            }
+            Some(View::Why(detail)) => detail.headline(),
+            Some(View::Found(found)) => {
+                let count = found.limits.len().saturating_add(found.requests.len());
+                format!("{scope}: {count} found")
+            }
+            Some(View::Gone { message }) => printable(message),
+        }
+    }
+
+    fn table(&self, room: u16) -> Table<'_> {
+        let bar = columns::bar_width(room);
+        let (headings, rows): (&[&str], Vec<(Vec<String>, Style)>) = match &self.view {
+            Some(View::Limit(limit)) => {
+                let holders = limit
+                    .holders
+                    .iter()
+                    .map(|it| self.request_cells("holds", it));
+                let position = |it: &RequestRow| it.place.clone().unwrap_or_else(|| "-".to_owned());
+                let queue = limit
+                    .queue
+                    .iter()
+                    .map(|it| self.request_cells(&position(it), it));
+                let people = holders.chain(queue).map(|it| (Vec::from(it), Style::new()));
+                (&REQUEST_COLUMNS, people.collect())
+            }
+            Some(View::Found(found)) => {
+                let limits = found.limits.iter().map(|it| self.limit_cells(it, bar));
+                let requests = found.requests.iter().map(|it| self.search_result_cells(it));
+                let rows = limits
+                    .chain(requests)
+                    .map(|it| (Vec::from(it), Style::new()));
+                (&LIMIT_COLUMNS, rows.collect())
+            }
+            Some(View::All(all)) => {
+                let limits = all.limits.iter();
+                let rows = limits.map(|it| (Vec::from(self.limit_cells(it, bar)), color(it)));
+                (&LIMIT_COLUMNS, rows.collect())
+            }
+            Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
+        };
+        let texts = rows.iter().map(|(cells, _)| cells.as_slice());
+        let widths = columns::widths(headings, texts, room);
+        let rows = rows.into_iter().map(|(cells, style)| {
+            let cells = cells.iter().zip(&widths);
+            let cells = cells.map(|(text, width)| columns::truncate(text, *width));
+            Row::new(cells.collect::<Vec<_>>()).style(style)
+        });
+        Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
+            .header(Row::new(headings.iter().copied()))
+            .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
+    }
+
+    fn limit_cells(&self, it: &LiveLimitRow, bar: u16) -> [String; 8] {
+        [
+            it.namespace.clone(),
+            format::short(it.kind, &it.key),
+            columns::bar(it.in_use, it.slots, bar),
+            it.in_use.to_string(),
+            slots(it),
+            it.blocked.to_string(),
+            self.age(it.since),
+            it.state.clone(),
+        ]
+    }
+
+    /// Formats a pod or claim in the search results, using the columns of the limit table.
+    fn search_result_cells(&self, it: &RequestRow) -> [String; 8] {
+        let name = format!("{} {}", it.kind, it.name);
+        let state = it.state.as_deref().unwrap_or_default();
+        let (namespace, age) = (it.namespace.clone(), self.age(Some(it.since)));
+        let [bar, in_use, slots, waiting] = Default::default();
+        [
+            namespace,
+            name,
+            bar,
+            in_use,
+            slots,
+            waiting,
+            age,
+            printable(state),
+        ]
+    }
+
+    /// Formats a holder, or a waiting request with its queue position.
+    fn request_cells(&self, position: &str, it: &RequestRow) -> [String; 7] {
+        let owner = it.owner.as_deref().unwrap_or_default();
+        let name = match it.count {
+            1 => it.short(),
+            count => format!("{} and {} more", it.short(), count.saturating_sub(1)),
+        };
+        let slots = it.slots.map(|it| it.to_string());
+        let detail = it.message.as_ref().or(it.note.as_ref());
+        [
+            position.to_owned(),
+            it.namespace.clone(),
+            name,
+            printable(owner),
+            slots.or_else(|| it.mode.clone()).unwrap_or_default(),
+            self.age(Some(it.since)),
+            detail.map(|it| printable(it)).unwrap_or_default(),
+        ]
+    }
+
+    fn age(&self, since: Option<Time>) -> String {
+        since
+            .map(|it| format::age(self.now, it.0))
+            .unwrap_or_default()
+    }
+}
+
+/// Returns an upper bound on the number of lines of `text` when wrapped at `width`.
+fn lines(text: &str, width: u16) -> usize {
+    // Word wrapping can break a line up to one word early.
+    let width = usize::from(width).saturating_sub(WORD_WIDTH).max(1);
+    text.chars().count().div_ceil(width)
+}
+
+fn format_explanation(detail: &Explanation) -> String {
+    let command = detail.command.as_ref();
+    let remedy = command.map(|it| format!("\nsuggested fix: {it}\n"));
+    format!(
+        "{}\n\n{}\n{}",
+        detail.reason,
+        printable(&detail.message),
+        remedy.unwrap_or_default()
+    )
+}
+
+fn limit(line: &LiveLimitRow) -> Option<Route> {
+    Route::object(line.kind, &line.namespace, &line.key)
+}
+
+fn request(row: &RequestRow) -> Option<Route> {
+    Route::object(row.kind, &row.namespace, &row.name)
+}
+
+fn slots(line: &LiveLimitRow) -> String {
+    line.slots
+        .map_or_else(|| "-".to_owned(), |it| it.to_string())
+}
+
+fn color(line: &LiveLimitRow) -> Style {
+    match line.tone {
+        "bad" => Style::new().fg(Color::Red),
+        "notable" => Style::new().fg(Color::Yellow),
+        _ => Style::new(),
+    }
+}
+
+#[cfg(test)]
+#[path = "screen_tests.rs"]
+mod tests;

@@ -1,0 +1,127 @@
+//! Tests for rendering and key handling, on an in-memory terminal.
+
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+use serde_json::json;
+
+use super::*;
+use crate::cli::fixtures;
+use crate::cli::live::live_snapshot::LiveSnapshot;
+use crate::cli::live::views::view;
+
+fn snapshot() -> LiveSnapshot {
+    let limits = [
+        fixtures::limit("gpu", json!({"slots": 4}), &[("a", 2), ("b", 2)]),
+        fixtures::limit("db", json!({"slots": 3, "mode": "Paused"}), &[("c", 1)]),
+        fixtures::lock("door", json!({}), &[("a", "Exclusive")]),
+    ];
+    let slots = |text: &str| json!({"sluice.dev/slots": text});
+    let pods = [
+        fixtures::waiting("first", 1, slots("gpu")),
+        fixtures::waiting("second", 2, slots("gpu")),
+    ];
+    fixtures::live_snapshot(&limits, &pods)
+}
+
+/// Presses a key, and then updates the screen as `sluice top` does.
+fn press(screen: &mut Screen, snapshot: &LiveSnapshot, key: KeyCode) -> KeyAction {
+    let action = screen.press(key.into());
+    let current = view(snapshot, screen.route(), screen.namespace());
+    screen.set_view(current, snapshot.cluster.now, snapshot.warnings(None), &[]);
+    action
+}
+
+fn render(screen: &Screen) -> Vec<String> {
+    let mut terminal = Terminal::new(TestBackend::new(100, 8)).unwrap();
+    terminal.draw(|frame| screen.draw(frame)).unwrap();
+    let buffer = terminal.backend().buffer();
+    let width = usize::from(buffer.area.width);
+    let line = |cells: &[ratatui::buffer::Cell]| {
+        let text: String = cells.iter().map(ratatui::buffer::Cell::symbol).collect();
+        text.trim_end().to_owned()
+    };
+    buffer.content.chunks(width).map(line).collect()
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+#[test]
+fn limits_with_a_queue_come_first() {
+    let snapshot = snapshot();
+    let mut screen = Screen::new(Some("team".to_owned()));
+    assert_eq!(render(&screen)[0], "loading…");
+    press(&mut screen, &snapshot, KeyCode::Null);
+    let lines = render(&screen);
+    assert_eq!(
+        lines[0],
+        "namespace team: 3 limits and locks, 2 waiting  2026-11-21T10:10:00Z"
+    );
+    let full = "████████";
+    assert_eq!(
+        words(&lines[2]),
+        ["team", "gpu", full, "4", "4", "2", "9m", "Full"]
+    );
+    let third = "███░░░░░";
+    assert_eq!(
+        words(&lines[3]),
+        ["team", "db", third, "1", "3", "0", "Paused"]
+    );
+    assert_eq!(words(&lines[4])[..3], ["team", "lock/door", full]);
+}
+
+#[test]
+fn enter_opens_a_limit_and_then_a_pod_and_escape_goes_back() {
+    let snapshot = snapshot();
+    let mut screen = Screen::new(None);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render(&screen);
+    assert!(
+        lines[0].starts_with("limit team/gpu: 4 in use of 4, 2 waiting"),
+        "{lines:#?}"
+    );
+    assert_eq!(words(&lines[2])[..3], ["holds", "team", "a"]);
+    assert_eq!(words(&lines[4])[..3], ["1", "team", "first"]);
+    for _ in 0..9 {
+        press(&mut screen, &snapshot, KeyCode::Down);
+    }
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render(&screen);
+    assert_eq!(lines[0], "Pod team/second has been waiting for 8m");
+    assert_eq!(lines[1], "WaitingForSlots");
+    for _ in 0..2 {
+        assert_eq!(
+            press(&mut screen, &snapshot, KeyCode::Esc),
+            KeyAction::Refresh
+        );
+    }
+    assert!(render(&screen)[0].starts_with("all namespaces"));
+    assert_eq!(press(&mut screen, &snapshot, KeyCode::Esc), KeyAction::Quit);
+}
+
+#[test]
+fn a_search_shows_what_it_finds_while_it_is_typed() {
+    let snapshot = snapshot();
+    let mut screen = Screen::new(None);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    press(&mut screen, &snapshot, KeyCode::Char('/'));
+    // The query contains `q`, which would quit outside search mode.
+    for letter in "seqx".chars() {
+        press(&mut screen, &snapshot, KeyCode::Char(letter));
+    }
+    assert!(render(&screen)[0].ends_with("0 found"));
+    for _ in 0..2 {
+        press(&mut screen, &snapshot, KeyCode::Backspace);
+    }
+    let lines = render(&screen);
+    assert!(lines[0].ends_with("1 found"), "{lines:#?}");
+    assert!(lines[2].contains("pod second"), "{lines:#?}");
+    assert_eq!(lines[7], "search: se_");
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    assert!(render(&screen)[0].starts_with("Pod team/second"));
+    let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
+    assert_eq!(screen.press(interrupt), KeyAction::Quit);
+}

@@ -1,0 +1,242 @@
+//! `sluice ungate-all`: starts every waiting pod and Job and removes Sluice's finalizer. Without a
+//! controller, these objects would wait indefinitely.
+//!
+//! The command first deletes the given admission bindings, which would otherwise add the gate to
+//! new pods or require it. It then loops until no pod has the gate or finalizer and no Job is
+//! waiting. Nothing is granted: pods and Jobs started this way hold no slots.
+
+mod bindings;
+mod jobs;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::Api;
+use kube::{Client, Error, Resource, ResourceExt as _};
+use serde_json::{Value, json};
+
+use crate::api::names;
+use crate::cli::api_error;
+use crate::cli::args::{Connection, Namespace, ObjectName, namespaces_exist};
+use crate::cli::error::CliError;
+use crate::cli::exit;
+use crate::cli::objects::{list_all, namespaced_name, patch_json};
+use crate::cli::output;
+use crate::cli::output::format::counted;
+
+/// Maximum number of passes over all pods. A gate that survives them all is protected by a policy.
+const ROUNDS_MAX: u32 = 60;
+/// Maximum number of failed objects to report individually. The final error gives the total.
+const REPORTED_MAX: usize = 20;
+/// Delay between passes.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// How long API servers may keep applying a policy after its binding is deleted; each server
+/// refreshes once per second. A pod gated during this window would wait indefinitely.
+const POLICY_LAG: Duration = Duration::from_secs(3);
+
+/// Arguments of `sluice ungate-all`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice ungate-all --namespaces team-a,team-b
+  # Before uninstalling the chart manually:
+  sluice ungate-all --remove-admission-binding sluice-gate,sluice-job-gate,sluice-request,sluice-job-request")]
+pub(in crate::cli) struct Arguments {
+    /// Comma-separated admission policy bindings or webhook configurations to delete first, so that
+    /// new pods neither get nor need the gate.
+    #[arg(long, value_delimiter = ',')]
+    remove_admission_binding: Vec<ObjectName>,
+    /// Comma-separated namespaces to process. Defaults to all.
+    #[arg(long, value_delimiter = ',')]
+    namespaces: Vec<Namespace>,
+    /// Maximum number of waiting pods to start, since they all start at once. If more are waiting,
+    /// change nothing and exit with code 123.
+    #[arg(long, value_name = "PODS")]
+    at_most: Option<usize>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let (client, _clock) = arguments.connection.open().await?;
+    // The uninstall hook passes `--at-most` and the release's namespaces, but has no permission to
+    // read namespaces.
+    if arguments.at_most.is_none() {
+        namespaces_exist(&client, &arguments.namespaces).await?;
+    }
+    let pods = apis(&client, &arguments.namespaces);
+    let jobs = apis(&client, &arguments.namespaces);
+    if let Some(at_most) = arguments.at_most {
+        ensure_at_most(at_most, &pods, &jobs).await?;
+    }
+    bindings::remove(&client, &arguments.remove_admission_binding).await?;
+    let policies_may_act_until = match arguments.remove_admission_binding.as_slice() {
+        [] => Instant::now(),
+        _ => Instant::now() + POLICY_LAG,
+    };
+    let (mut ungated, mut resumed) = (0_usize, 0_usize);
+    let mut failed = BTreeMap::new();
+    let mut reported = BTreeSet::new();
+    for _ in 0..ROUNDS_MAX {
+        failed.clear();
+        let mut record_failure = |kind: &str, it: String, error| {
+            failed.insert(format!("{kind} {it}"), api_error::describe(&error));
+        };
+        for job in jobs::waiting(&jobs).await? {
+            match jobs::resume(&client, &job).await {
+                Ok(()) => resumed += 1,
+                Err(error) => record_failure("job", namespaced_name(&job), error),
+            }
+        }
+        for pod in list_gated_pods(&pods).await? {
+            match ungate(&client, &pod).await {
+                Ok(()) => ungated += 1,
+                Err(error) => record_failure("pod", namespaced_name(&pod), error),
+            }
+        }
+        let policies_may_act = Instant::now() < policies_may_act_until;
+        let is_done = failed.is_empty() && !policies_may_act;
+        if is_done
+            && list_gated_pods(&pods).await?.is_empty()
+            && jobs::waiting(&jobs).await?.is_empty()
+        {
+            let ungated = counted(ungated, "pod");
+            output::print_line(&format!(
+                "removed Sluice's gate and finalizer from {ungated}"
+            ))?;
+            if resumed > 0 {
+                output::print_line(&format!("resumed {}", counted(resumed, "Job")))?;
+            }
+            return Ok(());
+        }
+        for line in new_failures(&failed, &mut reported) {
+            output::print_stderr(line);
+        }
+        tokio::time::sleep(ROUND_INTERVAL).await;
+    }
+    Err(CliError::Unfinished(format!(
+        "Sluice's gate or finalizer is still on {}; see the errors above. Run the command again, or remove them manually as \
+         a user with the bypass verb on concurrencylimits.sluice.dev",
+        counted(failed.len(), "object")
+    )))
+}
+
+/// Returns a line for each failed object that is not yet in `reported`, up to [`REPORTED_MAX`]
+/// objects in total.
+fn new_failures(failed: &BTreeMap<String, String>, reported: &mut BTreeSet<String>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (object, reason) in failed {
+        if reported.len() < REPORTED_MAX && reported.insert(object.clone()) {
+            lines.push(format!("failed to update {object}: {reason}"));
+        }
+    }
+    lines
+}
+
+/// Returns one `Api` per namespace, or a cluster-wide one if `namespaces` is empty.
+fn apis<K>(client: &Client, namespaces: &[Namespace]) -> Vec<Api<K>>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+{
+    match namespaces {
+        [] => vec![Api::all(client.clone())],
+        some => some
+            .iter()
+            .map(|it| Api::namespaced(client.clone(), it))
+            .collect(),
+    }
+}
+
+async fn ensure_at_most(
+    at_most: usize,
+    pods: &[Api<Pod>],
+    jobs: &[Api<Job>],
+) -> Result<(), CliError> {
+    let jobs = jobs::waiting(jobs).await?;
+    let of_jobs: usize = jobs.iter().map(jobs::pods).sum();
+    let pods = list_gated_pods(pods).await?;
+    let waiting = of_jobs + pods.iter().filter(|pod| gate(pod).is_some()).count();
+    if waiting <= at_most {
+        return Ok(());
+    }
+    Err(CliError::Ended {
+        code: exit::REFUSED,
+        message: format!(
+            "too many waiting pods ({waiting}): at most {at_most} may be started at once, so nothing was changed. To \
+             start them all, run `sluice ungate-all`. If this was `helm uninstall`, rerun it with --no-hooks to leave \
+             them waiting, or run `helm rollback` to the current revision to keep Sluice"
+        ),
+    })
+}
+
+/// Lists all pods that have Sluice's gate or finalizer, whether or not they have its label.
+async fn list_gated_pods(apis: &[Api<Pod>]) -> Result<Vec<Pod>, CliError> {
+    let is_ours = |pod: &Pod| gate(pod).is_some() || has_finalizer(pod);
+    let mut found = Vec::new();
+    for api in apis {
+        found.extend(list_all(api, "pods", is_ours).await?);
+    }
+    Ok(found)
+}
+
+fn gate(pod: &Pod) -> Option<usize> {
+    let gates = pod.spec.as_ref()?.scheduling_gates.as_ref()?;
+    gates.iter().position(|gate| gate.name == names::GATE)
+}
+
+fn has_finalizer(pod: &Pod) -> bool {
+    pod.finalizers().iter().any(|it| it == names::FINALIZER)
+}
+
+async fn ungate(client: &Client, pod: &Pod) -> Result<(), Error> {
+    let mut operations = vec![json!({"op": "test", "path": "/metadata/uid", "value": pod.uid()})];
+    if let Some(index) = gate(pod) {
+        let path = format!("/spec/schedulingGates/{index}");
+        operations
+            .push(json!({"op": "test", "path": format!("{path}/name"), "value": names::GATE}));
+        operations.push(json!({"op": "remove", "path": path}));
+    }
+    if has_finalizer(pod) {
+        let all = pod.finalizers();
+        let rest: Vec<&String> = all.iter().filter(|it| *it != names::FINALIZER).collect();
+        operations.push(json!({"op": "test", "path": "/metadata/finalizers", "value": all}));
+        operations.push(json!({"op": "add", "path": "/metadata/finalizers", "value": rest}));
+    }
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
+    patch_json(&api, &pod.name_any(), Value::Array(operations)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_object_is_told_once_and_only_the_first_ones() {
+        let failures = |names: std::ops::Range<usize>, reason: &str| {
+            let names = names.map(|number| format!("pod ns/p{number:03}"));
+            names.map(|it| (it, reason.to_owned())).collect()
+        };
+        let mut reported = BTreeSet::new();
+        let first = new_failures(&failures(0..2, "refused"), &mut reported);
+        assert_eq!(
+            first,
+            [
+                "failed to update pod ns/p000: refused",
+                "failed to update pod ns/p001: refused",
+            ]
+        );
+        assert_eq!(
+            new_failures(&failures(0..2, "refused again"), &mut reported),
+            [""; 0]
+        );
+        let others = new_failures(&failures(0..100, "refused"), &mut reported);
+        assert_eq!(others.len(), REPORTED_MAX - 2);
+        assert_eq!(
+            new_failures(&failures(0..100, "refused"), &mut reported),
+            [""; 0]
+        );
+    }
+}

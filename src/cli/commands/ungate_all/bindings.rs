@@ -1,0 +1,67 @@
+//! Deletes the admission objects that add the gate to new pods, and those that require it.
+
+use kube::api::{Api, DeleteParams, DynamicObject};
+use kube::core::{ApiResource, GroupVersionKind};
+use kube::{Client, Error};
+
+use super::POLICY_LAG;
+use crate::cli::args::ObjectName;
+use crate::cli::error::{CliError, failed};
+use crate::cli::output;
+
+/// The kind of object that can require the gate.
+const VALIDATING: &str = "ValidatingAdmissionPolicyBinding";
+/// The version and kind of each resource that can add the gate to pods.
+const MUTATING_KINDS: [(&str, &str); 3] = [
+    ("v1", "MutatingAdmissionPolicyBinding"),
+    ("v1beta1", "MutatingAdmissionPolicyBinding"),
+    ("v1", "MutatingWebhookConfiguration"),
+];
+
+/// Deletes all policy bindings and webhook configurations with these names.
+///
+/// Validating bindings go first. If the gate were still required but no longer added, new pods would be denied.
+pub(super) async fn remove(client: &Client, names: &[ObjectName]) -> Result<(), CliError> {
+    let mut gate_was_required = false;
+    for name in names.iter().map(|it| &**it) {
+        match delete(client, "v1", VALIDATING, name).await {
+            Ok(true) => {
+                gate_was_required = true;
+                output::print_line(&format!("{VALIDATING} {name} deleted"))?;
+            }
+            Ok(false) => {}
+            // The uninstall hook of an older chart lacks this permission, but must still ungate the
+            // pods.
+            Err(error) if error.is_forbidden() => output::print_stderr(format!(
+                "permission denied deleting {VALIDATING} {name}; if it exists, new pods with Sluice annotations can be \
+                 denied until a cluster administrator deletes it"
+            )),
+            Err(error) => return Err(error),
+        }
+    }
+    if gate_was_required {
+        tokio::time::sleep(POLICY_LAG).await;
+    }
+    for name in names.iter().map(|it| &**it) {
+        for (version, kind) in MUTATING_KINDS {
+            if delete(client, version, kind, name).await? {
+                output::print_line(&format!(
+                    "{kind} {name} deleted; new pods are no longer gated"
+                ))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes an object. Returns `true` if it existed.
+async fn delete(client: &Client, version: &str, kind: &str, name: &str) -> Result<bool, CliError> {
+    let resource = GroupVersionKind::gvk("admissionregistration.k8s.io", version, kind);
+    let api: Api<DynamicObject> = Api::all_with(client.clone(), &ApiResource::from_gvk(&resource));
+    match api.delete(name, &DeleteParams::default()).await {
+        Ok(_) => Ok(true),
+        // The object may not exist, and on some clusters its kind does not exist either.
+        Err(Error::Api(status)) if status.is_not_found() => Ok(false),
+        Err(source) => Err(failed(format!("failed to delete {kind} {name}"), source)),
+    }
+}

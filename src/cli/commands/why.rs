@@ -1,0 +1,150 @@
+//! `sluice why`: explains why a pod, claim or Job is waiting, what it holds, how it finished, or
+//! why Sluice does not manage it.
+
+mod limit;
+mod lookup;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use crate::cli::args::Scope;
+use crate::cli::args::{kind, target};
+use crate::cli::error::CliError;
+use crate::cli::output::format;
+use crate::cli::output::table::{Table, printable, styled};
+use crate::cli::output::{self, Format, Output};
+use crate::cli::query::controller_health::is_controller_absent;
+pub(in crate::cli) use crate::cli::query::explain::Explanation;
+use crate::cli::query::explain::{State, describe_state, explain, holders, rollout};
+use crate::cli::query::request::RequestInfo;
+use crate::cli::query::snapshot::Snapshot;
+use crate::ledger::{Ask, HolderKind};
+
+/// Arguments of `sluice why`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  sluice why render-2whwv
+  sluice why -n team pod/render-2whwv
+  sluice why job/render                  explain the Job, or its longest-waiting pod
+  sluice why claim/nightly-import
+  sluice why lock/production             list unhealthy holders of a lock (or of climit/NAME)
+  sluice why render-2whwv -o json | jq -r .reason
+
+The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
+For a limit or lock, the JSON has only kind, namespace, name, reason, message and notes.")]
+pub(in crate::cli) struct Arguments {
+    /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
+    /// deployment.apps/NAME), or a limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a
+    /// pod if one exists, otherwise to a claim.
+    #[arg(value_name = "POD|CLAIM")]
+    subject: String,
+    /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
+    /// raise a pod to.
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    max_priority: Option<i32>,
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
+    let prefix = arguments.subject.split_once('/').map(|it| it.0);
+    if prefix.and_then(kind::parse).is_some() {
+        let server = arguments.scope.open().await?;
+        let key = target::parse(&arguments.subject, false, &server.namespace)?;
+        return limit::run(&server, &key, &arguments.output).await;
+    }
+    let subject = lookup::WhyTarget::parse(&arguments.subject)?;
+    let server = arguments.scope.open().await?;
+    let (read, note) = lookup::read(&server, &subject, arguments.max_priority).await?;
+    let namespaces = relevant_namespaces(&read, &server.namespace);
+    let extra = vec![read.clone()];
+    let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
+    if read.view.kind() != HolderKind::Claim && !read.view.is_gate_open() {
+        let pod = (read.view.uid.clone(), read.view.namespace.clone());
+        snapshot.load_events(&server, [pod]).await;
+    }
+    let mut explanation = explain(&read, &snapshot);
+    if !is_controller_absent(explanation.reason()) {
+        let warnings = snapshot
+            .controllers
+            .warnings([explanation.namespace.as_str()]);
+        explanation.notes.splice(0..0, warnings);
+    }
+    explanation.notes.extend(note);
+    if let Some(remedy) = rollout::advice(&server, &read, &snapshot).await {
+        explanation.message.push_str(&remedy);
+    }
+    if explanation.state == State::Waiting {
+        let blocking = holders::blocking(&server, &read, &snapshot).await;
+        explanation.message.extend(blocking);
+    } else {
+        let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
+        holders::add_to_holder(&mut explanation, &server, &read, &snapshot, is_workload).await;
+    }
+    if arguments.output.format == Format::Table {
+        output::print_notes(&explanation.notes);
+    }
+    arguments
+        .output
+        .one(&explanation, || text(&explanation, &snapshot, &read))
+}
+
+/// Returns `current` plus the namespaces of all limits and locks that a request names or was
+/// granted.
+fn relevant_namespaces(pod: &RequestInfo, current: &str) -> BTreeSet<String> {
+    let mut namespaces = BTreeSet::from([current.to_owned()]);
+    if let Ask::Wants(wants) = &pod.view.ask {
+        let all = wants.mentions.iter();
+        namespaces.extend(all.map(|it| it.limit.namespace.to_string()));
+    }
+    let granted = pod.view.granted.iter().flat_map(|it| it.leases.iter());
+    namespaces.extend(granted.map(|it| it.limit.namespace.to_string()));
+    namespaces
+}
+
+fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> String {
+    let (state, tone) = describe_state(explanation, snapshot.now, pod);
+    let mut out = styled(
+        &format!(
+            "{} {}/{} {state}: {}",
+            pod.view.kind().word(),
+            explanation.namespace,
+            explanation.name,
+            explanation.reason
+        ),
+        tone,
+    );
+    // Writing to a String cannot fail.
+    let _ = write!(out, "\n{}\n", printable(&explanation.message));
+    if let Some(command) = &explanation.command {
+        let _ = writeln!(out, "suggested fix: {command}");
+    }
+    if let Some(holder) = &explanation.holder {
+        let _ = writeln!(out, "requested by {holder}");
+    }
+    if explanation.limits.is_empty() {
+        return out;
+    }
+    let mut table = Table::new("NAMESPACE KEY WANTS HELD IN-USE OF POSITION");
+    for detail in &explanation.limits {
+        let slots = detail.slots.map(|it| it.to_string());
+        let amount = slots.or_else(|| detail.mode.clone());
+        let in_use = detail.in_use.map(|it| it.to_string());
+        let of = detail.of.map(|it| it.to_string());
+        let position = detail.position.map(|it| it.to_string());
+        table.row([
+            detail.namespace.as_str().into(),
+            format::short(detail.kind, &detail.key).into(),
+            amount.unwrap_or_default().into(),
+            if detail.held { "yes" } else { "no" }.into(),
+            in_use.as_deref().unwrap_or("?").into(),
+            of.as_deref().unwrap_or("-").into(),
+            position.as_deref().unwrap_or("-").into(),
+        ]);
+    }
+    let _ = write!(out, "\n{}", table.render());
+    out
+}

@@ -1,0 +1,398 @@
+//! Resolves the argument of `sluice why` to a pod, a claim, a Job, or a representative pod of a
+//! workload.
+
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use kube::api::{DynamicObject, ListParams};
+
+use crate::cli::args::Server;
+use crate::cli::error::{CliError, failed};
+use crate::cli::objects::list_pages;
+use crate::cli::output::format;
+use crate::cli::query::explain::holders;
+use crate::cli::query::request::{self, RequestInfo};
+use crate::cli::query::workload::{CRON_JOB, Workload};
+use crate::cli::query::{claims, jobs, pods};
+use crate::controller::translate::{ExternalController, LeftAlone};
+use crate::ledger::{HolderKind, Version};
+
+/// The object to explain.
+pub(super) enum WhyTarget<'a> {
+    Workload(Workload),
+    /// A pod or claim, with its kind if the user specified one.
+    Named(Option<HolderKind>, &'a str),
+}
+
+impl<'a> WhyTarget<'a> {
+    pub(super) fn parse(text: &'a str) -> Result<Self, CliError> {
+        if let Some(workload) = Workload::parse(text) {
+            return Ok(Self::Workload(workload));
+        }
+        parse_name(text).map(|(kind, name)| Self::Named(kind, name))
+    }
+}
+
+/// Reads the target. Also returns a note if one pod or Job was chosen to represent a workload.
+pub(super) async fn read(
+    server: &Server,
+    target: &WhyTarget<'_>,
+    priority_max: Option<i32>,
+) -> Result<(RequestInfo, Option<String>), CliError> {
+    match target {
+        WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
+            let job = newest_job(server, cron).await?;
+            let (read, note) = read_workload(server, &job, priority_max).await?;
+            let note = note.map_or_else(String::new, |note| format!("; {note}"));
+            let of = format!("{cron}: showing its newest Job, {job}{note}");
+            Ok((read, Some(of)))
+        }
+        WhyTarget::Workload(workload) => read_workload(server, workload, priority_max).await,
+        WhyTarget::Named(kind, name) => {
+            let read = read_named(server, (*kind, name), priority_max).await?;
+            Ok((read, None))
+        }
+    }
+}
+
+/// The reason why a workload is explained through one of its pods.
+enum PodFallback {
+    /// The workload is not a Job, or the Job cannot be read. Its pods may still be readable.
+    Unknown,
+    /// The Job does not exist.
+    Missing,
+    /// The Job does not request slots as a whole.
+    LeftAlone {
+        why: LeftAlone,
+        suspended: bool,
+        /// The controller that resumes the Job instead of Sluice.
+        starter: Option<ExternalController>,
+    },
+}
+
+impl PodFallback {
+    /// Returns a note to add to the pod's explanation.
+    fn note(&self) -> Option<&'static str> {
+        match self {
+            Self::LeftAlone {
+                why: why @ (LeftAlone::Kueue | LeftAlone::Owned),
+                ..
+            } => Some(why.sentence()),
+            _ => None,
+        }
+    }
+
+    /// Returns the error message for a workload that has no pods either.
+    fn without_pods(&self, workload: &Workload, namespace: &str) -> String {
+        let name = &workload.name;
+        match self {
+            Self::Missing => format!(
+                "{workload} does not exist in namespace {namespace}; run `kubectl get jobs` to list Jobs, or use -n to select another namespace. A deleted Job keeps its slots until its pods have terminated, and is listed by `sluice holders` until then"
+            ),
+            Self::LeftAlone {
+                why: LeftAlone::AsksNothing | LeftAlone::TemplateAsks,
+                suspended: true,
+                starter: Some(starter),
+            } => {
+                let starter = match starter {
+                    ExternalController::Kueue => "Kueue will start it when its queue has capacity",
+                    ExternalController::Owner => "the controller that owns it will start it",
+                };
+                format!(
+                    "{workload} is suspended: {starter}; run `kubectl describe job {name} -n {namespace}` for details"
+                )
+            }
+            Self::LeftAlone {
+                why: why @ (LeftAlone::AsksNothing | LeftAlone::TemplateAsks),
+                suspended: true,
+                starter: None,
+            } => format!(
+                "{workload} is suspended, and Sluice does not start it: {}. To start it: kubectl patch job {name} -n {namespace} -p '{{\"spec\":{{\"suspend\":false}}}}'",
+                why.sentence()
+            ),
+            Self::LeftAlone {
+                why: why @ (LeftAlone::Kueue | LeftAlone::Owned),
+                ..
+            } => format!("{workload} has no pods yet: {}", why.sentence()),
+            Self::Unknown | Self::LeftAlone { .. } => format!(
+                "{workload} has no pods in namespace {namespace}; run `kubectl describe` to see why, or use -n to select another namespace"
+            ),
+        }
+    }
+}
+
+/// Reads the Job itself, if it requests slots as a whole.
+async fn read_job(
+    server: &Server,
+    name: &str,
+    priority_max: Option<i32>,
+) -> Result<RequestInfo, PodFallback> {
+    let found = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
+    let found = found
+        .get_opt(name)
+        .await
+        .map_err(|_| PodFallback::Unknown)?;
+    let object = found.ok_or(PodFallback::Missing)?;
+    if let Some(why) = jobs::unmanaged_reason(&object) {
+        let suspended = object.data["spec"]["suspend"] == true;
+        return Err(PodFallback::LeftAlone {
+            why,
+            suspended,
+            starter: jobs::starter(&object),
+        });
+    }
+    let classes = jobs::classes(&server.client).await;
+    jobs::read(&object, &classes, priority_max).map_err(|_| PodFallback::Unknown)
+}
+
+/// Reads a representative pod of a workload: the longest-waiting one, else one that has not
+/// terminated, else any. For a Job that requests slots as a whole, reads the Job itself.
+async fn read_workload(
+    server: &Server,
+    workload: &Workload,
+    priority_max: Option<i32>,
+) -> Result<(RequestInfo, Option<String>), CliError> {
+    let namespace = &server.namespace;
+    let fallback = match workload.kind {
+        "Job" => match read_job(server, &workload.name, priority_max).await {
+            Ok(job) => return Ok((job, None)),
+            Err(fallback) => fallback,
+        },
+        _ => PodFallback::Unknown,
+    };
+    let (mut count, mut waiting) = (0_usize, 0_usize);
+    let mut best: Option<((u8, u64, Version), RequestInfo)> = None;
+    let visit = |object: DynamicObject| {
+        if !workload.owns(&object) {
+            return;
+        }
+        let Ok(pod) = pods::read(&object, priority_max) else {
+            return;
+        };
+        count = count.saturating_add(1);
+        let order = match pod.phase.as_str() {
+            "Gated" => 0,
+            phase if request::is_terminal(phase) => 3,
+            // Prefer pods with a request, since pods from an earlier template may have none.
+            _ => 2_u8.saturating_sub(u8::from(pod.has_request)),
+        };
+        waiting = waiting.saturating_add(usize::from(order == 0));
+        let order = (order, pod.view.arrival.0, pod.view.version);
+        if best.as_ref().is_none_or(|(least, _)| order < *least) {
+            best = Some((order, pod));
+        }
+    };
+    let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
+    list_pages(&api, "pods", ListParams::default(), visit).await?;
+    let Some((_, pod)) = best else {
+        return Err(CliError::Missing(
+            fallback.without_pods(workload, namespace),
+        ));
+    };
+    let note = format!(
+        "{workload}: {waiting} of {} waiting; showing {}{}",
+        format::counted(count, "pod"),
+        pod.view.name,
+        fallback
+            .note()
+            .map_or_else(String::new, |why| format!("; {why}"))
+    );
+    Ok((pod, Some(note)))
+}
+
+/// Finds the newest Job of a CronJob, whose generated name users rarely know.
+async fn newest_job(server: &Server, cron: &Workload) -> Result<Workload, CliError> {
+    let mut newest: Option<(Option<Timestamp>, String)> = None;
+    let visit = |job: DynamicObject| {
+        let created = job.metadata.creation_timestamp.as_ref().map(|it| it.0);
+        let is_newer = newest.as_ref().is_none_or(|(latest, _)| created > *latest);
+        if is_newer && cron.owns(&job) {
+            newest = Some((created, job.name_any()));
+        }
+    };
+    let api = request::api(&server.client, HolderKind::Job, Some(&server.namespace));
+    list_pages(&api, "jobs", ListParams::default(), visit).await?;
+    let (_, name) = newest.ok_or_else(|| {
+        CliError::Missing(format!(
+            "{cron} has no Jobs in namespace {}; run `kubectl get cronjobs` to list CronJobs, or use -n to select another namespace",
+            server.namespace
+        ))
+    })?;
+    Ok(Workload { kind: "Job", name })
+}
+
+/// Finds a workload called `name` that has pods, for when the user omitted the kind.
+async fn find_workload(server: &Server, name: &str) -> Option<Workload> {
+    let mut found = None;
+    let visit = |pod: DynamicObject| {
+        let workload = Workload::of(&pod).filter(|it| it.name == name);
+        found = found.take().or(workload);
+    };
+    let api = request::api(&server.client, HolderKind::Pod, Some(&server.namespace));
+    // This only provides a hint, so errors are ignored.
+    let _ = list_pages(&api, "pods", ListParams::default(), visit).await;
+    found
+}
+
+/// Parses the name of a pod or claim, with its kind if specified.
+fn parse_name(text: &str) -> Result<(Option<HolderKind>, &str), CliError> {
+    request::parse_name(text).ok_or_else(|| {
+        CliError::Usage(format!(
+            "invalid pod, claim or workload {text}: expected NAME, pod/NAME, claim/NAME, job/NAME, cronjob/NAME, deploy/NAME, sts/NAME, climit/NAME or lock/NAME; use -n to set the namespace"
+        ))
+    })
+}
+
+/// Reads the pod or claim called `name`. If no kind is specified, a pod takes precedence.
+async fn read_named(
+    server: &Server,
+    (kind, name): (Option<HolderKind>, &str),
+    priority_max: Option<i32>,
+) -> Result<RequestInfo, CliError> {
+    let namespace = &server.namespace;
+    let pod = match kind {
+        Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
+        Some(HolderKind::Pod) | None => read_pod(server, name, priority_max).await,
+    };
+    // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
+    let mut read_error = None;
+    match pod {
+        Ok(Some(pod)) => return Ok(pod),
+        Ok(None) => {}
+        // Users who can read only claims must still be able to query them.
+        Err(error) if kind.is_none() && error.is_forbidden() => read_error = Some(error),
+        Err(error) => return Err(error),
+    }
+    if kind != Some(HolderKind::Pod) {
+        let api = request::api(&server.client, HolderKind::Claim, Some(namespace));
+        match api.get_opt(name).await {
+            Ok(Some(object)) => return Ok(claims::read(object, priority_max)),
+            Ok(None) => {}
+            Err(source) => {
+                let what = format!("failed to read claim {namespace}/{name}");
+                let error = failed(what, source);
+                // A server without the CRD has no claims.
+                if kind.is_some() || !error.is_not_found() {
+                    read_error.get_or_insert(error);
+                }
+            }
+        }
+    }
+    if let Some(error) = read_error {
+        return Err(error);
+    }
+    if kind.is_none()
+        && let Some(workload) = find_workload(server, name).await
+    {
+        return Err(CliError::Missing(format!(
+            "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
+            workload.short()
+        )));
+    }
+    let (what, plural, ended) = match kind {
+        Some(HolderKind::Pod) => ("pod", "pods", ""),
+        Some(HolderKind::Claim | HolderKind::Job) => (
+            "claim",
+            "slotclaims",
+            "; finished claims are deleted after a while",
+        ),
+        None => (
+            "pod or claim",
+            "pods,slotclaims",
+            "; finished claims are deleted after a while, and a Job must be specified as job/NAME",
+        ),
+    };
+    let leases = match kind {
+        Some(HolderKind::Claim | HolderKind::Job) => String::new(),
+        Some(HolderKind::Pod) | None => holders::of_missing_pod(server, name).await,
+    };
+    if !leases.is_empty() {
+        let message = format!("pod {namespace}/{name} does not exist{leases}");
+        return Err(CliError::Missing(message));
+    }
+    Err(CliError::Missing(format!(
+        "{what} {namespace}/{name} does not exist; run `kubectl get {plural} -n {namespace}` to list them, or use -n to select another namespace{ended}"
+    )))
+}
+
+async fn read_pod(
+    server: &Server,
+    name: &str,
+    priority_max: Option<i32>,
+) -> Result<Option<RequestInfo>, CliError> {
+    let namespace = &server.namespace;
+    let api = request::api(&server.client, HolderKind::Pod, Some(namespace));
+    let read_error = |source| failed(format!("failed to read pod {namespace}/{name}"), source);
+    let found = api.get_opt(name).await.map_err(read_error)?;
+    let read = found.map(|object| pods::read(&object, priority_max));
+    let invalid = |why| CliError::Unfinished(format!("pod {namespace}/{name} is invalid: {why}"));
+    read.transpose().map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_about_a_job_without_pods_says_who_starts_it() {
+        let job = Workload::parse("job/a").unwrap();
+        let left_alone = |why, suspended| PodFallback::LeftAlone {
+            why,
+            suspended,
+            starter: None,
+        };
+        let started_by = |starter| PodFallback::LeftAlone {
+            why: LeftAlone::TemplateAsks,
+            suspended: true,
+            starter: Some(starter),
+        };
+        for (fallback, input) in [
+            (
+                PodFallback::Missing,
+                "Job a does not exist in namespace team",
+            ),
+            (PodFallback::Unknown, "Job a has no pods in namespace team"),
+            (
+                left_alone(LeftAlone::Kueue, true),
+                "Job a has no pods yet: Kueue starts this Job",
+            ),
+            (
+                left_alone(LeftAlone::AsksNothing, true),
+                "Job a is suspended, and Sluice does not start it: the Job has none of",
+            ),
+            (
+                started_by(ExternalController::Kueue),
+                "Job a is suspended: Kueue will start it when its queue has capacity",
+            ),
+            (
+                started_by(ExternalController::Owner),
+                "Job a is suspended: the controller that owns it will start it",
+            ),
+            (
+                left_alone(LeftAlone::AsksNothing, false),
+                "Job a has no pods in namespace team",
+            ),
+        ] {
+            let text = fallback.without_pods(&job, "team");
+            assert!(text.starts_with(input), "{text}");
+        }
+    }
+
+    #[test]
+    fn pods_and_claims_are_named_as_for_kubectl() {
+        for (input, expected) in [
+            ("a", (None, "a")),
+            ("Pod/a", (Some(HolderKind::Pod), "a")),
+            ("claim/a", (Some(HolderKind::Claim), "a")),
+            ("sclaim/a", (Some(HolderKind::Claim), "a")),
+            ("SlotClaims/a", (Some(HolderKind::Claim), "a")),
+            ("pods/a", (Some(HolderKind::Pod), "a")),
+            ("slotclaim.sluice.dev/a", (Some(HolderKind::Claim), "a")),
+        ] {
+            assert_eq!(parse_name(input).unwrap(), expected, "{input}");
+        }
+        for bad in ["node/a", "pod/", "claim/", "a/b/c", "pod.apps/a"] {
+            let error = parse_name(bad).unwrap_err().to_string();
+            assert!(error.contains("pod/NAME, claim/NAME"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Fixtures for unit tests: objects as the API server would return them.
+
+use std::sync::Arc;
+
+use kube::api::DynamicObject;
+use serde_json::{Value, json};
+
+use crate::cli::args::kind;
+use crate::cli::live::history::History;
+use crate::cli::live::live_snapshot::LiveSnapshot;
+use crate::cli::query::pods;
+use crate::cli::query::request::RequestInfo;
+use crate::cli::query::snapshot::Snapshot;
+use crate::controller::translate;
+use crate::ledger::{LimitObject, Micros};
+
+/// The current time in tests: 2026-11-21T10:10:00Z.
+pub(in crate::cli) const NOW: Micros = Micros(1_795_255_800_000_000);
+
+/// Returns a fenced limit in namespace `team`. `holders` are (name, slots) pairs.
+pub(in crate::cli) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) -> DynamicObject {
+    let leases = holders.iter().zip(1..);
+    let leases = leases.map(|((holder, slots), token)| lease(holder, token, "slots", json!(slots)));
+    object("ConcurrencyLimit", name, spec, leases.collect())
+}
+
+/// Returns a fenced lock in namespace `team`. `holders` are (name, mode) pairs.
+pub(in crate::cli) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) -> DynamicObject {
+    let leases = holders.iter();
+    let leases = leases.map(|(holder, mode)| lease(holder, 1, "mode", json!(mode)));
+    object("Lock", name, spec, leases.collect())
+}
+
+fn lease(holder: &str, token: u32, field: &str, amount: Value) -> Value {
+    json!({
+        "uid": format!("uid-{holder}"), "kind": "Pod", "name": holder, (field): amount, "token": token, "attempt": 0,
+        "grantedAt": "2026-11-21T10:00:00Z",
+    })
+}
+
+fn object(kind: &str, name: &str, spec: Value, leases: Vec<Value>) -> DynamicObject {
+    let ready = json!({
+        "type": "Ready", "status": "True", "reason": "Granting", "message": "requests are granted as they fit",
+        "lastTransitionTime": "2026-11-21T09:00:00Z",
+    });
+    let manifest = json!({
+        "apiVersion": "sluice.dev/v1alpha1", "kind": kind,
+        "metadata": {"name": name, "namespace": "team", "uid": format!("uid-{kind}-{name}"), "resourceVersion": "5", "generation": 1},
+        "spec": spec,
+        "status": {
+            "schema": 1, "observedGeneration": 1, "lastToken": 50, "epoch": 1, "leader": "x", "batch": "x-1", "previousBatch": "",
+            "inUse": 0, "waiting": 1, "fenced": true, "open": false, "leases": leases, "adopted": [], "conditions": [ready],
+        },
+    });
+    serde_json::from_value(manifest).unwrap()
+}
+
+/// Returns a gated pod in namespace `team`, created at `minute` past ten.
+pub(in crate::cli) fn waiting(name: &str, minute: u32, annotations: Value) -> DynamicObject {
+    serde_json::from_value(json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {
+            "name": name, "namespace": "team", "uid": format!("uid-{name}"), "resourceVersion": "9",
+            "creationTimestamp": format!("2026-11-21T10:{minute:02}:00Z"),
+            "labels": {"sluice.dev/managed": "true"}, "annotations": annotations,
+        },
+        "spec": {"schedulingGates": [{"name": "sluice.dev/slots"}], "containers": [{"name": "c"}], "priority": 0},
+        "status": {"phase": "Pending"},
+    }))
+    .unwrap()
+}
+
+/// Returns a claim in namespace `team`, created at `minute` past ten.
+pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value) -> DynamicObject {
+    serde_json::from_value(json!({
+        "apiVersion": "sluice.dev/v1alpha1", "kind": "SlotClaim",
+        "metadata": {
+            "name": name, "namespace": "team", "uid": format!("uid-{name}"), "resourceVersion": "9",
+            "creationTimestamp": format!("2026-11-21T10:{minute:02}:00Z"),
+        },
+        "spec": spec, "status": status,
+    }))
+    .unwrap()
+}
+
+/// Parses a limit or lock as the controller does.
+pub(in crate::cli) fn read(object: &DynamicObject) -> LimitObject {
+    let kind = kind::parse(&object.types.as_ref().unwrap().kind).unwrap();
+    translate::limit(kind, object.clone())
+}
+
+pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestInfo {
+    pods::read(object, None).unwrap()
+}
+
+/// Builds the snapshot that a command would read for these limits, locks and pods.
+pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
+    let found = objects.iter().map(read);
+    let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(|it| Arc::new(pod(it))).collect();
+    let views = reads.iter().map(|it| it.view.clone());
+    let snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
+    let by_uid = reads.into_iter().map(|it| (it.view.uid.clone(), it));
+    Snapshot {
+        requests: by_uid.collect(),
+        ..snapshot
+    }
+}
+
+/// Builds the live snapshot for these limits, locks and pods.
+pub(in crate::cli) fn live_snapshot(
+    objects: &[DynamicObject],
+    waiting: &[DynamicObject],
+) -> LiveSnapshot {
+    LiveSnapshot::new(snapshot(objects, waiting), History::default())
+}

@@ -1,0 +1,183 @@
+//! kubectl plugin support.
+//!
+//! When the binary is invoked as `kubectl-sluice`, usage, help and examples read `kubectl sluice`.
+//! Also tested in `tests/it/cli`.
+
+use std::ffi::OsStr;
+use std::path::Path;
+
+use clap::builder::StyledStr;
+use clap::error::{ContextKind, ContextValue};
+use clap::{ArgMatches, Command, Error};
+
+use crate::cli::commands::acquire;
+use crate::cli::commands::completion::candidates;
+
+/// The binary name of the kubectl plugin.
+const PLUGIN: &str = "kubectl-sluice";
+/// The command that plugin users type.
+const AS_PLUGIN: &str = "kubectl sluice";
+
+/// Unsupported kubectl flags, each with a suggested alternative.
+const UNSUPPORTED_KUBECTL_FLAGS: [(&[&str], &str); 2] = [
+    (
+        &["-w", "--watch"],
+        "use `sluice top` or `sluice ui` to watch for changes",
+    ),
+    (
+        &["--as", "--as-group", "--as-uid"],
+        "to impersonate, set `as: NAME` on a kubeconfig user and select its context with --context",
+    ),
+];
+
+/// Parses the process arguments against `root`. Also returns the clap definition, adjusted to the
+/// name the binary was invoked under. Exits on `--help`, `--version` or invalid arguments.
+pub(super) fn matches(root: Command) -> (Command, ArgMatches) {
+    let argv0 = std::env::args_os().next().unwrap_or_default();
+    let command = command(&argv0, root);
+    let matches = command.clone().try_get_matches().unwrap_or_else(|error| {
+        if error.use_stderr() {
+            acquire::on_usage_error();
+        }
+        with_hint(error).exit()
+    });
+    (command, matches)
+}
+
+/// Handles a completion request from kubectl or a shell. Returns `false` if this invocation is not
+/// one.
+pub(super) fn try_complete(root: impl Fn() -> Command) -> bool {
+    let mut words = std::env::args_os().peekable();
+    let argv0 = words.next().unwrap_or_default();
+    let by_kubectl = Path::new(&argv0).file_stem() == Some(OsStr::new(candidates::NAME));
+    if !by_kubectl && words.next_if(|it| it == candidates::SUBCOMMAND).is_none() {
+        return false;
+    }
+    let words: Vec<String> = words.map(|it| it.to_string_lossy().into_owned()).collect();
+    // If stdout is closed, there is no command line to complete.
+    let _ = candidates::run(root(), &words);
+    true
+}
+
+/// Adds a hint to an error about an unsupported kubectl flag, replacing clap's suggestion of a
+/// similarly spelled flag.
+fn with_hint(mut error: Error) -> Error {
+    let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else {
+        return error;
+    };
+    let mut hints = UNSUPPORTED_KUBECTL_FLAGS.iter();
+    let hint = hints.find(|(flags, _)| flags.contains(&flag.as_str()));
+    if let Some((_, hint)) = hint {
+        error.remove(ContextKind::SuggestedArg);
+        let hint = vec![StyledStr::from(*hint)];
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(hint));
+    }
+    error
+}
+
+/// Adjusts the clap definition to the name the binary was invoked under.
+fn command(argv0: &OsStr, root: Command) -> Command {
+    let name = Path::new(argv0).file_stem().unwrap_or_default();
+    if name == PLUGIN {
+        rewrite_examples(root.bin_name(AS_PLUGIN))
+    } else {
+        root
+    }
+}
+
+/// Recursively rewrites the examples to use `kubectl sluice`.
+fn rewrite_examples(mut command: Command) -> Command {
+    if let Some(text) = command.get_after_help() {
+        let text = rewrite_example_lines(&text.to_string());
+        command = command.after_help(StyledStr::from(text));
+    }
+    let names: Vec<String> = command
+        .get_subcommands()
+        .map(|it| it.get_name().to_owned())
+        .collect();
+    for name in names {
+        command = command.mut_subcommand(name, rewrite_examples);
+    }
+    command
+}
+
+fn rewrite_example_lines(text: &str) -> String {
+    let line = |line: &str| match line.strip_prefix("  sluice ") {
+        Some(rest) => format!("  {AS_PLUGIN} {rest}"),
+        None => line.to_owned(),
+    };
+    text.lines().map(line).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    fn help(argv0: &str, words: &[&str]) -> String {
+        let mut command = command(OsStr::new(argv0), Cli::command());
+        command.build();
+        let mut at = &mut command;
+        for word in words {
+            at = at.find_subcommand_mut(word).unwrap();
+        }
+        at.render_long_help().to_string()
+    }
+
+    #[test]
+    fn the_help_of_a_plugin_says_kubectl_sluice() {
+        let text = help("/usr/local/bin/kubectl-sluice", &["set", "slots"]);
+        assert!(text.contains("Usage: kubectl sluice set slots"), "{text}");
+        assert!(
+            text.contains("\n  kubectl sluice set slots matlab 8"),
+            "{text}"
+        );
+        assert!(!text.contains("\n  sluice "), "{text}");
+        let text = help("./sluice", &["set", "slots"]);
+        assert!(text.contains("Usage: sluice set slots"), "{text}");
+        assert!(text.contains("\n  sluice set slots matlab 8"), "{text}");
+    }
+
+    #[test]
+    fn flags_of_kubectl_are_answered_with_what_there_is_instead() {
+        for (line, hint) in [
+            ("sluice limits -w", "`sluice top`"),
+            ("sluice get gpu --as bob", "`as: NAME`"),
+        ] {
+            let command = command(OsStr::new("sluice"), Cli::command());
+            let error = command.try_get_matches_from(line.split(' ')).unwrap_err();
+            let message = with_hint(error).to_string();
+            assert!(
+                message.contains(hint) && !message.contains("similar"),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn clap_accepts_the_description_of_the_command() {
+        command(OsStr::new("sluice"), Cli::command()).debug_assert();
+        command(OsStr::new(PLUGIN), Cli::command()).debug_assert();
+    }
+
+    /// Every visible command has a description and examples.
+    #[test]
+    fn every_command_has_examples() {
+        fn check(command: &Command, path: &str) {
+            for it in command.get_subcommands().filter(|it| !it.is_hide_set()) {
+                let path = format!("{path} {}", it.get_name());
+                assert!(it.get_about().is_some(), "{path} has no description");
+                if it.has_subcommands() {
+                    check(it, &path);
+                } else {
+                    let help = it.get_after_help().map(ToString::to_string);
+                    let has_example = help.is_some_and(|help| help.contains(&format!("  {path}")));
+                    assert!(has_example, "{path} has no example");
+                }
+            }
+        }
+        check(&Cli::command(), "sluice");
+    }
+}

@@ -1,0 +1,233 @@
+//! The watch cache behind the live views, and the reflector that fills it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kube::runtime::watcher::{self, Event};
+
+use super::detail_loader::DetailCache;
+use super::history::History;
+use super::rates::ObservedLimit;
+use crate::cli::query::controller_health::Controllers;
+use crate::cli::query::request::RequestInfo;
+use crate::controller::lists::Listable;
+use crate::ledger::{LimitObject, Micros, Name};
+
+/// The namespace and name of an object.
+pub(in crate::cli) type ObjectKey = (Name, Name);
+
+/// Objects of one kind, by namespace and name.
+pub(super) type ObjectMap<T> = BTreeMap<ObjectKey, T>;
+
+/// The latest observed state of all watched objects.
+#[derive(Default)]
+pub(super) struct ObjectCache {
+    pub(super) limits: ObjectMap<ObservedLimit>,
+    pub(super) locks: ObjectMap<ObservedLimit>,
+    pub(super) pods: ObjectMap<Arc<RequestInfo>>,
+    pub(super) claims: ObjectMap<Arc<RequestInfo>>,
+    /// Jobs that request slots as a whole.
+    pub(super) jobs: ObjectMap<Arc<RequestInfo>>,
+    /// Namespace labels.
+    pub(super) labels: ObjectMap<BTreeMap<Name, Name>>,
+    /// The health of the controllers.
+    pub(super) controllers: Controllers,
+    pub(super) history: History,
+    /// Details of the pods and Jobs in open views.
+    pub(super) details: DetailCache,
+    /// All watched kinds.
+    kinds: BTreeSet<&'static str>,
+    /// Kinds that have not been listed since startup or since the last outage.
+    pub(super) unlisted: BTreeSet<&'static str>,
+    /// The error message of each failing watch.
+    pub(super) broken: BTreeMap<&'static str, String>,
+    /// The error of the last health probe, if it failed.
+    pub(super) probe_error: Option<String>,
+    /// The last time at which the cache was known to be current.
+    pub(super) fresh_at: Micros,
+}
+
+impl ObjectCache {
+    /// Records the result of a health probe that was sent at `sent_at`. After an outage, every kind
+    /// must be listed again.
+    pub(super) fn record_probe(&mut self, sent_at: Micros, probe_error: Option<String>) {
+        if self.probe_error.is_some() && probe_error.is_none() {
+            self.unlisted.clone_from(&self.kinds);
+        }
+        self.probe_error = probe_error;
+        if self.stale_reason().is_none() {
+            self.fresh_at = sent_at;
+        }
+    }
+
+    /// Returns all limits and locks, with rate limits refilled up to `now`.
+    pub(super) fn limits_at(&self, now: Micros) -> Vec<LimitObject> {
+        let all = self.limits.values().chain(self.locks.values());
+        all.map(|it| it.as_of(now)).collect()
+    }
+
+    /// Returns the reason why the cache has not been updated since `fresh_at`, if it is stale.
+    pub(super) fn stale_reason(&self) -> Option<String> {
+        match &self.probe_error {
+            Some(message) => Some(format!("the API server is not responding: {message}")),
+            None if self.unlisted.is_empty() => None,
+            None => Some("the API server is responding again; reloading all objects".to_owned()),
+        }
+    }
+}
+
+/// The cache, shared between the watches and the views.
+#[derive(Clone, Default)]
+pub(super) struct SharedCache(Arc<Mutex<ObjectCache>>);
+
+impl SharedCache {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ObjectCache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Applies the events of one watch to the cache.
+pub(super) struct Reflector<T> {
+    /// The plural name of the kind, for messages.
+    plural: &'static str,
+    objects: fn(&mut ObjectCache) -> &mut ObjectMap<T>,
+    /// The objects received so far in the current list.
+    listed: BTreeSet<ObjectKey>,
+}
+
+impl<T> Reflector<T> {
+    /// Registers a kind that has not been listed yet.
+    pub(super) fn new(
+        cache: &mut ObjectCache,
+        plural: &'static str,
+        objects: fn(&mut ObjectCache) -> &mut ObjectMap<T>,
+    ) -> Self {
+        cache.kinds.insert(plural);
+        cache.unlisted.insert(plural);
+        Self {
+            plural,
+            objects,
+            listed: BTreeSet::new(),
+        }
+    }
+
+    /// Applies a watch event. Returns whether the views need a refresh, which for a list is only at
+    /// its end.
+    pub(super) fn apply(
+        &mut self,
+        cache: &mut ObjectCache,
+        event: watcher::Result<Event<(ObjectKey, Option<T>)>>,
+    ) -> bool {
+        cache.broken.remove(self.plural);
+        let objects = (self.objects)(cache);
+        match event {
+            Ok(Event::Init) => {
+                self.listed.clear();
+                return false;
+            }
+            Ok(Event::InitApply((key, object))) => {
+                self.listed.insert(key.clone());
+                set(objects, key, object);
+                return false;
+            }
+            Ok(Event::InitDone) => {
+                let listed = std::mem::take(&mut self.listed);
+                objects.retain(|key, _| listed.contains(key));
+                cache.unlisted.remove(self.plural);
+            }
+            Ok(Event::Apply((key, object))) => set(objects, key, object),
+            Ok(Event::Delete((key, _))) => set(objects, key, None),
+            Err(error) => {
+                let plural = self.plural;
+                // A forbidden list will never complete, and must not keep the whole cache stale.
+                if is_forbidden(&error) {
+                    cache.unlisted.remove(plural);
+                }
+                let message =
+                    format!("failed to watch {plural}, so they may be out of date: {error}");
+                cache.broken.insert(plural, message);
+            }
+        }
+        true
+    }
+}
+
+fn is_forbidden(error: &watcher::Error) -> bool {
+    matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403)
+}
+
+fn set<T>(objects: &mut ObjectMap<T>, key: ObjectKey, object: Option<T>) {
+    match object {
+        Some(object) => objects.insert(key, object),
+        None => objects.remove(&key),
+    };
+}
+
+/// Maps the object in a watch event to its key and its cached form.
+pub(super) fn map_event<K: Listable, T>(
+    event: Event<K>,
+    read: impl Fn(K) -> Option<T>,
+) -> Event<(ObjectKey, Option<T>)> {
+    let read = |object: K| {
+        let text = |text: &Option<String>| Name::from(text.as_deref().unwrap_or_default());
+        let key = (text(&object.meta().namespace), text(&object.meta().name));
+        (key, read(object))
+    };
+    match event {
+        Event::Init => Event::Init,
+        Event::InitDone => Event::InitDone,
+        Event::InitApply(object) => Event::InitApply(read(object)),
+        Event::Apply(object) => Event::Apply(read(object)),
+        Event::Delete(object) => Event::Delete(read(object)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(name: &str) -> (ObjectKey, Option<BTreeMap<Name, Name>>) {
+        (("".into(), name.into()), Some(BTreeMap::new()))
+    }
+
+    #[test]
+    fn a_list_replaces_what_was_known() {
+        let mut cache = ObjectCache::default();
+        let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
+        let mut apply_all = |events: Vec<Event<_>>| {
+            let changes = events
+                .into_iter()
+                .map(|event| reflector.apply(&mut cache, Ok(event)));
+            let changes: Vec<bool> = changes.collect();
+            let names: Vec<String> = cache.labels.keys().map(|it| it.1.to_string()).collect();
+            (changes, names.concat(), cache.unlisted.is_empty())
+        };
+        let list = vec![
+            Event::Init,
+            Event::InitApply(labels("a")),
+            Event::InitApply(labels("b")),
+        ];
+        assert_eq!(apply_all(list), (vec![false; 3], "ab".to_owned(), false));
+        let rest = vec![Event::InitDone, Event::Apply(labels("c"))];
+        assert_eq!(apply_all(rest), (vec![true; 2], "abc".to_owned(), true));
+        // A relist does not refresh the views until it completes.
+        let relist = vec![Event::Init, Event::InitApply(labels("b"))];
+        assert_eq!(apply_all(relist), (vec![false; 2], "abc".to_owned(), true));
+        let rest = vec![Event::InitDone, Event::Delete(labels("b"))];
+        assert_eq!(apply_all(rest), (vec![true; 2], String::new(), true));
+    }
+
+    #[test]
+    fn a_watch_that_fails_says_so_until_it_shows_something() {
+        let mut cache = ObjectCache::default();
+        let mut reflector = Reflector::new(&mut cache, "namespaces", |cache| &mut cache.labels);
+        assert!(reflector.apply(&mut cache, Err(watcher::Error::NoResourceVersion)));
+        let message = &cache.broken["namespaces"];
+        assert!(
+            message.starts_with("failed to watch namespaces"),
+            "{message}"
+        );
+        reflector.apply(&mut cache, Ok(Event::Init));
+        assert!(cache.broken.is_empty());
+    }
+}

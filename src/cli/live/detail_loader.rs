@@ -1,0 +1,240 @@
+//! Loads details on demand for the open view.
+//!
+//! For a pod or Job, the details are the latest controller event and advice about its Deployment.
+//! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
+//! only by their full name. For the overview, the details are the pods whose updates the API server
+//! rejects, which only events reveal. Tested in `tests/it/cli/live.rs` and
+//! `tests/it/cli/request_status.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::api::{DynamicObject, ListParams};
+use tokio::time::Instant;
+
+use super::cache::{ObjectCache, ObjectKey};
+use super::live_snapshot::LiveSnapshot;
+use super::views::Route;
+use super::watches::Live;
+use crate::cli::args::Server;
+use crate::cli::query::events::{self, EventSummary};
+use crate::cli::query::explain::{holders, rollout};
+use crate::cli::query::pods;
+use crate::cli::query::request::{self, RequestInfo};
+use crate::ledger::{HolderKind, Name, Uid};
+
+/// The interval at which the details of an open view are reloaded.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// How long an unmanaged pod stays visible after it was read.
+const UNMANAGED_TTL: Duration = Duration::from_secs(25);
+/// The maximum number of entries in each map of the cache.
+const ENTRIES_MAX: usize = 1_000;
+
+/// Cached details of individual objects.
+#[derive(Default)]
+pub(super) struct DetailCache {
+    /// The latest event of each pod or Job.
+    pub(super) events: BTreeMap<Uid, EventSummary>,
+    /// Advice to append to the message of each pod.
+    pub(super) advice: BTreeMap<Uid, String>,
+    /// Unmanaged pods, with the time at which they were read.
+    unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
+}
+
+impl DetailCache {
+    /// Returns the unmanaged pods that were read recently.
+    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Arc<RequestInfo>> {
+        let recent = self.unmanaged.values();
+        let recent = recent.filter(|it| it.0.elapsed() < UNMANAGED_TTL);
+        recent.map(|it| &it.1)
+    }
+
+    /// Stores the latest events. Returns whether any of them changed.
+    fn update_events(&mut self, latest: BTreeMap<Uid, EventSummary>) -> bool {
+        let is_new = latest
+            .iter()
+            .any(|(uid, summary)| self.events.get(uid) != Some(summary));
+        self.events.extend(latest);
+        is_new
+    }
+
+    /// Clears the cache if it is full. Open views reload the details that they need.
+    fn clear_if_full(&mut self) {
+        if self
+            .events
+            .len()
+            .max(self.advice.len())
+            .max(self.unmanaged.len())
+            >= ENTRIES_MAX
+        {
+            *self = Self::default();
+        }
+    }
+}
+
+/// Loads the details for one open view.
+pub(in crate::cli) struct DetailLoader {
+    live: Arc<Live>,
+    route: Route,
+    next: Instant,
+}
+
+impl DetailLoader {
+    pub(in crate::cli) fn new(live: Arc<Live>) -> Self {
+        Self {
+            live,
+            route: Route::All,
+            next: Instant::now(),
+        }
+    }
+
+    /// Starts loading the details for a route, unless they were loaded recently. The results appear
+    /// in later snapshots.
+    pub(in crate::cli) fn load(&mut self, route: &Route, snapshot: &Arc<LiveSnapshot>) {
+        if self.route == *route && Instant::now() < self.next {
+            return;
+        }
+        self.route.clone_from(route);
+        self.next = Instant::now() + RELOAD_INTERVAL;
+        let (live, snapshot) = (Arc::clone(&self.live), Arc::clone(snapshot));
+        match route.clone() {
+            Route::Request(kind @ (HolderKind::Pod | HolderKind::Job), namespace, name) => {
+                tokio::spawn(
+                    async move { live.load_request(kind, (namespace, name), &snapshot).await },
+                );
+            }
+            Route::Search(text) => {
+                tokio::spawn(async move { live.find(&text).await });
+            }
+            Route::All => {
+                tokio::spawn(async move { live.load_rejections().await });
+            }
+            Route::Limit(_) | Route::Request(HolderKind::Claim, ..) => {}
+        }
+    }
+}
+
+impl Live {
+    async fn load_request(&self, kind: HolderKind, key: ObjectKey, snapshot: &LiveSnapshot) {
+        let cache = {
+            let cache = self.cache.lock();
+            let objects = match kind {
+                HolderKind::Job => &cache.jobs,
+                HolderKind::Pod | HolderKind::Claim => &cache.pods,
+            };
+            objects.get(&key).cloned()
+        };
+        let Some(read) = cache else {
+            if kind == HolderKind::Pod {
+                self.read_unmanaged(&key).await;
+            }
+            return;
+        };
+        if read.view.is_gate_open() {
+            return;
+        }
+        let uid = &read.view.uid;
+        let target = (uid.clone(), key.0.clone());
+        let server = Server {
+            client: self.client.clone(),
+            clock: self.clock.clone(),
+            namespace: key.0.to_string(),
+        };
+        let (latest, advice, blocking) = tokio::join!(
+            events::last(&self.client, [target]),
+            rollout::advice(&server, &read, &snapshot.cluster),
+            holders::blocking(&server, &read, &snapshot.cluster),
+        );
+        let advice = advice.into_iter().chain(blocking).reduce(|a, b| a + &b);
+        self.update_cache(|cache| {
+            let is_new = cache.details.advice.get(uid) != advice.as_ref();
+            match advice {
+                Some(advice) => cache.details.advice.insert(uid.clone(), advice),
+                None => cache.details.advice.remove(uid),
+            };
+            cache.details.update_events(latest) || is_new
+        });
+    }
+
+    /// Loads the latest events of waiting pods and Jobs whose updates the API server rejected.
+    async fn load_rejections(&self) {
+        let mut latest = match events::rejected(&self.client, None).await {
+            Some(latest) => latest,
+            None => {
+                let own = events::rejected(&self.client, Some(&self.namespace)).await;
+                own.unwrap_or_default()
+            }
+        };
+        let waiting: BTreeMap<Uid, Name> = {
+            let cache = self.cache.lock();
+            let requests = cache.pods.values().chain(cache.jobs.values());
+            let waiting = requests.filter(|it| !it.view.is_gate_open());
+            waiting
+                .map(|it| (it.view.uid.clone(), it.view.namespace.clone()))
+                .collect()
+        };
+        latest.retain(|uid, _| waiting.contains_key(uid));
+        // A newer event may show that the rejection is over and the pod is waiting for slots again.
+        let rejected = waiting.into_iter().filter(|it| latest.contains_key(&it.0));
+        let last = events::last(&self.client, rejected).await;
+        latest.extend(last);
+        self.update_cache(|cache| cache.details.update_events(latest));
+    }
+
+    /// Reads a pod that the watches do not cover.
+    async fn read_unmanaged(&self, key: &ObjectKey) {
+        let api = request::api(&self.client, HolderKind::Pod, Some(key.0.as_str()));
+        // A pod that cannot be read is treated as deleted. The view's message mentions both cases.
+        let found = api.get_opt(key.1.as_str()).await.ok().flatten();
+        match found {
+            Some(pod) => self.store_unmanaged(vec![pod]),
+            None => self.update_cache(|cache| cache.details.unmanaged.remove(key).is_some()),
+        }
+    }
+
+    /// Finds pods that the watches do not cover, by their full name.
+    async fn find(&self, text: &str) {
+        let Some((Some(HolderKind::Pod) | None, name)) = request::parse_name(text) else {
+            return;
+        };
+        // The API server's watch cache is fresh enough for a search, and cheaper than a consistent
+        // read.
+        let params = ListParams::default()
+            .fields(&format!("metadata.name={name}"))
+            .match_any();
+        for namespace in [None, Some(&*self.namespace)] {
+            let api = request::api(&self.client, HolderKind::Pod, namespace);
+            if let Ok(found) = api.list(&params).await {
+                return self.store_unmanaged(found.items);
+            }
+        }
+    }
+
+    fn store_unmanaged(&self, pods: Vec<DynamicObject>) {
+        let read = pods.iter().filter_map(|pod| pods::read(pod, None).ok());
+        let read: Vec<RequestInfo> = read.collect();
+        self.update_cache(|cache| {
+            let mut is_new = false;
+            for pod in read {
+                let key: ObjectKey = (pod.view.namespace.clone(), pod.view.name.clone());
+                is_new |= !cache.pods.contains_key(&key);
+                let other = (Instant::now(), Arc::new(pod));
+                cache.details.unmanaged.insert(key, other);
+            }
+            is_new
+        });
+    }
+
+    /// Applies `change` to the cache, and refreshes the views if it returns true.
+    fn update_cache(&self, change: impl FnOnce(&mut ObjectCache) -> bool) {
+        let is_new = {
+            let mut cache = self.cache.lock();
+            cache.details.clear_if_full();
+            change(&mut cache)
+        };
+        if is_new {
+            self.changed.send_replace(());
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Usage history: one hour of samples of slots in use, total slots and waiting requests for each
+//! limit and lock.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::rates::unavailable;
+use crate::cli::query::rows;
+use crate::ledger::{LimitKey, LimitObject, Micros};
+
+/// The sampling interval.
+pub(in crate::cli) const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of samples per limit, which covers one hour.
+const SAMPLES_MAX: usize = 120;
+
+/// The usage of one limit at one point in time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(into = "[u64; 4]")]
+pub(in crate::cli) struct Sample {
+    /// Unix time, in seconds.
+    pub(in crate::cli) at: u64,
+    pub(in crate::cli) in_use: u64,
+    pub(in crate::cli) slots: u64,
+    pub(in crate::cli) waiting: u64,
+}
+
+/// Samples are numerous, so they are serialized as arrays to save space.
+impl From<Sample> for [u64; 4] {
+    fn from(it: Sample) -> Self {
+        [it.at, it.in_use, it.slots, it.waiting]
+    }
+}
+
+/// The samples of the last hour, for each limit and lock.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct History(BTreeMap<LimitKey, VecDeque<Sample>>);
+
+impl History {
+    /// Records a sample of each limit, and drops the history of limits that no longer exist.
+    pub(in crate::cli) fn record(&mut self, limits: &[LimitObject], now: Micros) {
+        let mut previous = std::mem::take(&mut self.0);
+        for (key, sample) in samples(limits, now) {
+            let mut samples = previous.remove(&key).unwrap_or_default();
+            if samples.len() >= SAMPLES_MAX {
+                samples.pop_front();
+            }
+            samples.push_back(sample);
+            self.0.insert(key, samples);
+        }
+    }
+
+    /// Returns the samples of one limit, oldest first.
+    pub(in crate::cli) fn get(&self, limit: &LimitKey) -> Vec<Sample> {
+        let samples = self.0.get(limit).into_iter().flatten();
+        samples.copied().collect()
+    }
+}
+
+/// Samples every limit. A family's sample is the sum over its workers.
+fn samples(limits: &[LimitObject], now: Micros) -> BTreeMap<LimitKey, Sample> {
+    let all = limits.iter().map(|it| (it.key.clone(), sample(it, now)));
+    let mut samples: BTreeMap<LimitKey, Sample> = all.collect();
+    let families = limits.iter().filter(|it| is_family(it));
+    let families: BTreeSet<&LimitKey> = families.map(|it| &it.key).collect();
+    for worker in limits {
+        let family = worker.key.parent().map(|it| it.0);
+        let family = family.filter(|it| families.contains(it));
+        let Some(sum) = family.and_then(|it| samples.get_mut(&it)) else {
+            continue;
+        };
+        let one = sample(worker, now);
+        sum.in_use = sum.in_use.saturating_add(one.in_use);
+        sum.slots = sum.slots.saturating_add(one.slots);
+        sum.waiting = sum.waiting.saturating_add(one.waiting);
+    }
+    samples
+}
+
+fn is_family(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|spec| spec.family.is_some())
+}
+
+/// Samples the status of one limit. A family counts as having no slots.
+fn sample(limit: &LimitObject, now: Micros) -> Sample {
+    let row = rows::limit(limit);
+    Sample {
+        at: now.0 / 1_000_000,
+        in_use: unavailable(limit),
+        slots: match is_family(limit) {
+            true => 0,
+            false => row.slots.unwrap_or(1),
+        },
+        waiting: u64::try_from(row.waiting).unwrap_or(0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn one_hour_of_samples_is_kept_for_existing_limits() {
+        let read = |name| {
+            let gpu = fixtures::limit(name, json!({"slots": 3}), &[("a", 2)]);
+            fixtures::read(&gpu)
+        };
+        let (gpu, gone) = (read("gpu"), read("gone"));
+        let mut history = History::default();
+        history.record(&[gpu.clone(), gone.clone()], Micros(0));
+        for second in 1..=200 {
+            history.record(std::slice::from_ref(&gpu), Micros(second * 1_000_000));
+        }
+        assert_eq!(history.get(&gone.key), []);
+        let known = history.get(&gpu.key);
+        assert_eq!(known.len(), SAMPLES_MAX);
+        let last = Sample {
+            at: 200,
+            in_use: 2,
+            slots: 3,
+            waiting: 1,
+        };
+        assert_eq!(known.last(), Some(&last));
+    }
+    #[test]
+    fn the_past_of_a_family_is_that_of_its_workers() {
+        let read = |name, spec, holders: &[(&str, u32)]| {
+            fixtures::read(&fixtures::limit(name, spec, holders))
+        };
+        let limits = [
+            read("gpu", json!({"slots": 2, "perWorker": {}}), &[]),
+            read("gpu--a", json!({"slots": 2}), &[("a", 2)]),
+            read("gpu--b", json!({"slots": 3}), &[("b", 1)]),
+            read("db--a", json!({"slots": 7}), &[]),
+        ];
+        let mut history = History::default();
+        history.record(&limits, Micros(0));
+        let numbers = |at: usize| {
+            let one = history.get(&limits[at].key)[0];
+            (one.in_use, one.slots, one.waiting)
+        };
+        assert_eq!([numbers(0), numbers(1)], [(3, 5, 3), (2, 2, 1)]);
+    }
+}

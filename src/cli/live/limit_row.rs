@@ -1,0 +1,114 @@
+//! Table rows for limits and locks in the live views: usage, blocked requests and state.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::live_snapshot::LiveSnapshot;
+use super::rates::unavailable;
+use crate::cli::output::format::{self, Time};
+use crate::cli::output::table::Tone;
+use crate::cli::query::rows;
+use crate::ledger::{LimitKey, LimitObject};
+
+/// The row of one limit or lock. A family's numbers are the sums over its workers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct LiveLimitRow {
+    /// `limit` or `lock`.
+    pub(in crate::cli) kind: &'static str,
+    pub(in crate::cli) namespace: String,
+    pub(in crate::cli) key: String,
+    /// The total slots, summed over all workers for a family. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u64>,
+    pub(in crate::cli) in_use: u64,
+    /// The number of requests blocked by this limit or lock.
+    pub(in crate::cli) blocked: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) since: Option<Time>,
+    pub(in crate::cli) disabled: bool,
+    /// A short description of any unusual state. Empty if there is none.
+    pub(in crate::cli) state: String,
+    /// `bad`, `notable`, `faint` or empty.
+    pub(in crate::cli) tone: &'static str,
+}
+
+/// Per-worker limits, grouped by family.
+pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
+
+pub(super) fn workers(snapshot: &LiveSnapshot) -> Workers<'_> {
+    let mut workers = Workers::new();
+    for limit in snapshot.cluster.limits.values() {
+        if let Some(family) = family(snapshot, &limit.key) {
+            workers.entry(family).or_default().push(limit);
+        }
+    }
+    workers
+}
+
+/// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its name
+/// has the same form.
+fn family(snapshot: &LiveSnapshot, limit: &LimitKey) -> Option<LimitKey> {
+    let (family, _) = limit.parent()?;
+    let spec = snapshot.cluster.limits.get(&family)?.spec.read()?;
+    spec.family.is_some().then_some(family)
+}
+
+/// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
+/// family's row.
+pub(super) fn limit_rows(
+    snapshot: &LiveSnapshot,
+    filter: impl Fn(&LimitKey) -> bool,
+) -> Vec<LiveLimitRow> {
+    let workers = workers(snapshot);
+    let objects = snapshot.cluster.limits.values();
+    let visible = objects.filter(|it| filter(&it.key) && family(snapshot, &it.key).is_none());
+    visible
+        .map(|it| limit_row(snapshot, it, &workers))
+        .collect()
+}
+
+/// Returns the row of one limit or lock. A family's row includes its workers.
+pub(super) fn limit_row(
+    snapshot: &LiveSnapshot,
+    object: &LimitObject,
+    workers: &Workers<'_>,
+) -> LiveLimitRow {
+    let workers = workers.get(&object.key).map(Vec::as_slice);
+    let workers = workers.unwrap_or_default();
+    let health = snapshot
+        .cluster
+        .controllers
+        .health_of(object.key.namespace.as_str());
+    let row = rows::limit(object).with_health(&health);
+    let (mut state, tone) = row.state();
+    let (mut slots, mut in_use) = (row.slots, unavailable(object));
+    if row.per_worker {
+        let each = workers.iter().filter_map(|it| rows::limit(it).slots);
+        slots = Some(each.sum());
+        in_use = workers.iter().map(|it| unavailable(it)).sum();
+        if state.is_empty() {
+            state = format::counted(workers.len(), "worker");
+        }
+    }
+    let keys = workers.iter().map(|it| &it.key).chain([&object.key]);
+    let waits: Vec<_> = keys.filter_map(|key| snapshot.waits.get(key)).collect();
+    LiveLimitRow {
+        kind: row.kind,
+        namespace: row.namespace,
+        key: row.key,
+        slots,
+        in_use,
+        blocked: waits.iter().map(|it| it.requests).sum(),
+        since: waits.iter().map(|it| it.since).min().map(Time),
+        disabled: row.mode == Some("Disabled"),
+        state,
+        tone: match tone {
+            Tone::Bad => "bad",
+            Tone::Notable => "notable",
+            Tone::Faint => "faint",
+            Tone::Good | Tone::Plain => "",
+        },
+    }
+}

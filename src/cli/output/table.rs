@@ -1,0 +1,219 @@
+//! kubectl-style tables and terminal-safe text.
+//!
+//! User-supplied text is escaped, so it cannot inject terminal control sequences.
+
+use anstyle::{AnsiColor, Style};
+use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+
+/// Number of spaces between columns.
+const GAP: usize = 3;
+
+/// The semantic style of a cell, displayed as a colour on terminals.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(in crate::cli) enum Tone {
+    #[default]
+    Plain,
+    Good,
+    Notable,
+    Bad,
+    Faint,
+}
+
+/// A table cell.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) struct Cell {
+    text: String,
+    tone: Tone,
+}
+
+impl<T: Into<String>> From<T> for Cell {
+    fn from(text: T) -> Self {
+        Self::toned(text, Tone::Plain)
+    }
+}
+
+impl Cell {
+    pub(in crate::cli) fn toned(text: impl Into<String>, tone: Tone) -> Self {
+        Self {
+            text: printable(&text.into()),
+            tone,
+        }
+    }
+}
+
+/// Wraps `text` in the escape sequences for `tone`. They are stripped when the output is not a
+/// terminal.
+pub(in crate::cli) fn styled(text: &str, tone: Tone) -> String {
+    let style = match tone {
+        Tone::Plain => return text.to_owned(),
+        Tone::Good => Style::new().fg_color(Some(AnsiColor::Green.into())),
+        Tone::Notable => Style::new().fg_color(Some(AnsiColor::Yellow.into())),
+        Tone::Bad => Style::new().fg_color(Some(AnsiColor::Red.into())),
+        Tone::Faint => Style::new().dimmed(),
+    };
+    format!("{style}{text}{style:#}")
+}
+
+/// Truncates `text` to `columns` columns, marking the cut with `…`.
+pub(in crate::cli) fn truncate(text: &str, columns: usize) -> String {
+    let text = printable(text);
+    if text.width() <= columns {
+        return text;
+    }
+    let mut remaining = columns.saturating_sub(1);
+    let fits = |it: &char| {
+        let left = remaining.checked_sub(it.width().unwrap_or(0));
+        remaining = left.unwrap_or(remaining);
+        left.is_some()
+    };
+    let mut line: String = text.chars().take_while(fits).collect();
+    line.extend((columns > 0).then_some('…'));
+    line
+}
+
+/// Makes untrusted text safe for a terminal by escaping control sequences, line breaks, invisible
+/// characters and bidirectional formatting characters.
+pub(in crate::cli) fn printable(text: &str) -> String {
+    let mut output = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_control(character) || is_invisible(character) {
+            true => output.extend(character.escape_default()),
+            false => output.push(character),
+        }
+    }
+    output
+}
+
+/// Returns `true` for characters that a terminal interprets: control characters, line and paragraph
+/// separators, and bidirectional formatting characters.
+fn is_control(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Returns `true` for zero-width characters. Joiners are exempt, because some scripts and emoji
+/// need them.
+fn is_invisible(character: char) -> bool {
+    matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
+}
+
+/// A table whose first line is the header.
+pub(in crate::cli) struct Table {
+    lines: Vec<Vec<Cell>>,
+}
+
+impl Table {
+    /// Creates a table with one column for each word of `heading`.
+    pub(in crate::cli) fn new(heading: &str) -> Self {
+        let heading = heading.split(' ').map(Cell::from).collect();
+        Self {
+            lines: vec![heading],
+        }
+    }
+
+    pub(in crate::cli) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
+        self.lines.push(cells.into_iter().collect());
+    }
+
+    /// Removes `column` unless `keep` is set.
+    pub(in crate::cli) fn keep_if(&mut self, keep: bool, column: &str) {
+        let mut heading = self.lines.iter().flatten();
+        let at = heading.position(|it| it.text == column);
+        let Some(at) = at.filter(|_| !keep) else {
+            return;
+        };
+        for line in self.lines.iter_mut().filter(|it| at < it.len()) {
+            line.remove(at);
+        }
+    }
+
+    /// Renders the table with one line per row and no trailing whitespace.
+    pub(in crate::cli) fn render(&self) -> String {
+        let mut widths = Vec::new();
+        for line in &self.lines {
+            widths.resize(line.len().max(widths.len()), 0);
+            for (width, cell) in widths.iter_mut().zip(line) {
+                *width = cell.text.width().max(*width);
+            }
+        }
+        let mut out = String::new();
+        for line in &self.lines {
+            let last = line.iter().rposition(|cell| !cell.text.is_empty());
+            let output = line.iter().take(last.map_or(0, |at| at.saturating_add(1)));
+            for (at, (cell, width)) in output.zip(&widths).enumerate() {
+                out.push_str(&styled(&cell.text, cell.tone));
+                if Some(at) != last {
+                    let padding = width.saturating_sub(cell.text.width());
+                    out.push_str(&" ".repeat(padding.saturating_add(GAP)));
+                }
+            }
+            out.push('\n');
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_are_aligned_whatever_their_colour() {
+        let mut table = Table::new("KEY MODE WHY");
+        table.row([
+            "gpu".into(),
+            Cell::toned("Paused", Tone::Notable),
+            "é".into(),
+        ]);
+        table.row(["lock/deploy".into(), "Active".into(), "".into()]);
+        let plain = anstream::adapter::strip_str(&table.render()).to_string();
+        assert_eq!(
+            plain,
+            "KEY           MODE     WHY\ngpu           Paused   é\nlock/deploy   Active\n"
+        );
+        assert!(table.render().contains('\u{1b}'));
+    }
+
+    #[test]
+    fn a_line_fits_its_terminal_whatever_is_in_it() {
+        for (text, columns, line) in [
+            ("waiting for gpu", 15, "waiting for gpu"),
+            ("waiting for gpu", 14, "waiting for g…"),
+            ("名前を待つ", 10, "名前を待つ"),
+            ("名前を待つ", 9, "名前を待…"),
+            ("名前を待つ", 8, "名前を…"),
+            ("a\u{1b}[2Jb", 20, "a\\u{1b}[2Jb"),
+            ("ab", 1, "…"),
+            ("ab", 0, ""),
+        ] {
+            assert_eq!(truncate(text, columns), line);
+            assert!(line.width() <= columns, "{line}");
+        }
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let mut table = Table::new("WHO NONE WHY");
+        table.row(["名前".into(), "".into(), "a\nb".into()]);
+        table.row(["gpu".into(), "".into(), "c".into()]);
+        table.keep_if(true, "WHY");
+        table.keep_if(false, "NONE");
+        let plain = anstream::adapter::strip_str(&table.render()).to_string();
+        assert_eq!(plain, "WHO    WHY\n名前   a\\nb\ngpu    c\n");
+    }
+
+    #[test]
+    fn an_empty_table_is_its_heading() {
+        assert_eq!(Table::new("A B").render(), "A   B\n");
+    }
+
+    #[test]
+    fn text_of_a_tenant_cannot_control_the_terminal() {
+        assert_eq!(
+            printable("a\u{1b}]0;title\u{7}\r\nb ü"),
+            "a\\u{1b}]0;title\\u{7}\\r\\nb ü"
+        );
+        assert_eq!(printable("a\u{202e}b\u{200b}"), "a\\u{202e}b\\u{200b}");
+        assert_eq!(printable("名前 👩\u{200d}💻"), "名前 👩\u{200d}💻");
+    }
+}

@@ -1,0 +1,80 @@
+//! Reads waiting and granted claims.
+//!
+//! If the user cannot read claims, or the CRD is missing, commands print a note and still display
+//! limits, locks and pods.
+
+use kube::Client;
+use kube::api::{DynamicObject, ListParams};
+
+use super::health::Health;
+use super::request::{self, RequestInfo};
+use crate::cli::error::CliError;
+use crate::cli::objects::list_pages;
+use crate::cli::output::table::printable;
+use crate::controller::translate;
+use crate::ledger::{ClaimPhase, HolderKind, RequestView};
+
+/// Parses a claim as the controller does.
+pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> RequestInfo {
+    let text = |part: &str, field: &str| {
+        let text = object.data[part][field].as_str().unwrap_or_default();
+        printable(text)
+    };
+    let (reason, message) = (text("status", "reason"), text("status", "message"));
+    let holder = Some(text("spec", "holder")).filter(|it| !it.is_empty());
+    let requested = object.data["spec"]["priority"].as_i64();
+    let view = translate::claim(object, priority_max);
+    RequestInfo {
+        phase: phase(&view),
+        raises_priority: priority_max.is_none()
+            && requested.is_some_and(|requested| requested > i64::from(view.priority)),
+        has_request: true,
+        holder,
+        workload: None,
+        owner: None,
+        template: None,
+        unscheduled: None,
+        other_gates: Vec::new(),
+        health: Health::default(),
+        reported: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),
+        view,
+    }
+}
+
+/// Returns the display phase of a claim: the status phase, refined by `Releasing` and `Reusable`.
+fn phase(view: &RequestView) -> String {
+    match view.claim.as_ref().map(|it| (it.phase, it.release)) {
+        Some((ClaimPhase::Pending | ClaimPhase::Granted, true)) => "Releasing",
+        Some((ClaimPhase::Granted, false)) if view.reuse().is_some() => "Reusable",
+        Some((phase, _)) => phase.word(),
+        None => "Unknown",
+    }
+    .to_owned()
+}
+
+/// Returns whether a claim affects queue order: it is waiting, or its client has pooled it for
+/// reuse.
+pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
+    let is_pooled = view.claim.as_ref().is_some_and(|claim| {
+        claim.reuse.is_some() && claim.phase == ClaimPhase::Granted && !claim.release
+    });
+    !view.is_gate_open() || is_pooled
+}
+
+/// Lists all claims that affect queue order.
+pub(in crate::cli) async fn list_affecting_order(
+    client: &Client,
+    namespace: Option<&str>,
+    priority_max: Option<i32>,
+) -> Result<Vec<RequestInfo>, CliError> {
+    let mut found = Vec::new();
+    let api = request::api(client, HolderKind::Claim, namespace);
+    list_pages(&api, "slotclaims", ListParams::default(), |object| {
+        let claim = read(object, priority_max);
+        if affects_order(&claim.view) {
+            found.push(claim);
+        }
+    })
+    .await?;
+    Ok(found)
+}

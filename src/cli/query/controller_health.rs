@@ -1,0 +1,356 @@
+//! Controller health: whether a leader is elected, and which namespaces it serves.
+//!
+//! Limits and pods retain the last state that a controller wrote, so they look healthy even when no
+//! controller is running. Leadership is therefore read from the election Lease. The Lease's
+//! location and the served namespaces come from the arguments in the release's Deployment. Without
+//! permission to list Deployments, the Lease is read from its documented default location. If that
+//! fails too, the health is [`ControllerHealth::Unknown`] and commands print no warning. Tested
+//! against real control planes in `tests/it/cli/no_controller.rs`.
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::PodSpec;
+use kube::Client;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use kube::core::GroupVersionKind;
+
+use crate::cli::args::Server;
+use crate::cli::output::format;
+use crate::client::ServerClock;
+use crate::election::{self, Record};
+use crate::ledger::{Micros, Reason};
+
+/// The label selector for the controller Deployment of any release.
+const LABELS: &str = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=controller";
+/// The namespace and name of the Lease if the chart is installed as documented.
+const DEFAULT_LEASE: (&str, &str) = ("sluice-system", "sluice");
+/// The grace period added to a Lease's duration, to allow for clock skew and one-second resolution.
+const CLOCK_SKEW_SECONDS: u64 = 2;
+
+/// The health of the controllers that serve a namespace.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(in crate::cli) enum ControllerHealth {
+    /// The Lease cannot be read, or leader election is disabled.
+    #[default]
+    Unknown,
+    /// The current leader and its term.
+    Leader(String, u64),
+    /// No leader since this time, or `None` if there has never been one.
+    NoLeader(Option<Micros>),
+    /// No release serves the namespace.
+    Unserved,
+}
+
+/// The releases that are visible to the user.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(in crate::cli) struct Controllers {
+    /// The served namespaces (empty means all) and the health of each release.
+    releases: Vec<(Vec<String>, ControllerHealth)>,
+    /// Whether `releases` is complete, so that a namespace it does not cover is known to be
+    /// unserved.
+    is_complete: bool,
+}
+
+impl Controllers {
+    /// Discovers the controllers of a cluster. Read errors result in unknown health.
+    pub(in crate::cli) async fn read(client: &Client, clock: &ServerClock) -> Self {
+        let found = releases(client, None).await.unwrap_or_default();
+        if found.is_empty() {
+            let health = match lease(client, DEFAULT_LEASE.0, DEFAULT_LEASE.1).await {
+                Ok(Some(record)) => evaluate_lease(Some(&record), Micros(clock.micros())),
+                Ok(None) | Err(_) => ControllerHealth::Unknown,
+            };
+            return Self {
+                releases: vec![(Vec::new(), health)],
+                is_complete: false,
+            };
+        }
+        let releases = found.iter().map(|it| async {
+            let health = it.health(client, clock).await;
+            (it.namespaces(), health.unwrap_or_default())
+        });
+        Self {
+            releases: join_all(releases).await,
+            is_complete: true,
+        }
+    }
+
+    /// Returns the health of the release that serves `namespace`.
+    pub(in crate::cli) fn health_of(&self, namespace: &str) -> ControllerHealth {
+        let serves =
+            |served: &[String]| served.is_empty() || served.iter().any(|it| it == namespace);
+        let mut matching = self
+            .releases
+            .iter()
+            .filter(|it| serves(&it.0))
+            .map(|it| &it.1);
+        match matching.next() {
+            Some(health) => health.clone(),
+            None if self.is_complete => ControllerHealth::Unserved,
+            None => ControllerHealth::Unknown,
+        }
+    }
+
+    /// Returns the reasons why nothing is being granted in these namespaces.
+    pub(in crate::cli) fn warnings<'a>(
+        &self,
+        namespaces: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<String> {
+        let namespaces: BTreeSet<&str> = namespaces.into_iter().collect();
+        let (mut leaderless, mut unserved) = (BTreeSet::new(), Vec::new());
+        for namespace in namespaces {
+            match self.health_of(namespace) {
+                ControllerHealth::NoLeader(since) => _ = leaderless.insert(since),
+                ControllerHealth::Unserved => unserved.push(namespace),
+                ControllerHealth::Leader(..) | ControllerHealth::Unknown => {}
+            }
+        }
+        let mut warnings: Vec<String> = leaderless.into_iter().map(no_leader_message).collect();
+        if !unserved.is_empty() {
+            warnings.push(format!(
+                "{}; run `{}` to start the waiting pods without slots",
+                unserved_message(&unserved.join(", ")),
+                ungate_command(&unserved.join(","))
+            ));
+        }
+        warnings
+    }
+}
+
+impl Server {
+    /// Reads the controllers' health and returns the reasons why nothing is being granted in these
+    /// namespaces.
+    pub(in crate::cli) async fn warnings<'a>(
+        &self,
+        namespaces: impl IntoIterator<Item = &'a str>,
+    ) -> Vec<String> {
+        let controllers = Controllers::read(&self.client, &self.clock).await;
+        controllers.warnings(namespaces)
+    }
+}
+
+/// Formats the warning that no leader is elected.
+pub(in crate::cli) fn no_leader_message(since: Option<Micros>) -> String {
+    let since = match since {
+        Some(since) => format!(
+            "nothing has been granted since {} because no leader is elected",
+            format::display_time(since)
+        ),
+        None => {
+            "nothing is being granted because no controller has ever been elected leader".to_owned()
+        }
+    };
+    format!("{since}; run `sluice check` to diagnose")
+}
+
+/// Formats the warning that no controller serves one or more namespaces.
+pub(in crate::cli) fn unserved_message(namespaces: &str) -> String {
+    format!(
+        "no controller serves namespace {namespaces} (see the chart's controller.namespaces), so nothing is granted or counted there"
+    )
+}
+
+/// Returns the command that starts the waiting pods in these namespaces without slots.
+pub(in crate::cli) fn ungate_command(namespaces: &str) -> String {
+    format!("sluice ungate-all --namespaces {namespaces}")
+}
+
+/// Returns whether `reason` means that no controller is handling the request.
+pub(in crate::cli) fn is_controller_absent(reason: Reason) -> bool {
+    matches!(reason, Reason::NoController | Reason::NamespaceNotServed)
+}
+
+/// The controller Deployment of a release.
+pub(in crate::cli) struct Release {
+    pub(in crate::cli) deployment: Deployment,
+    arguments: Vec<String>,
+}
+
+/// Lists the releases in a namespace, or in the whole cluster.
+pub(in crate::cli) async fn releases(
+    client: &Client,
+    namespace: Option<&str>,
+) -> kube::Result<Vec<Release>> {
+    let deployments: Api<Deployment> = match namespace {
+        Some(namespace) => Api::namespaced(client.clone(), namespace),
+        None => Api::all(client.clone()),
+    };
+    let labelled = ListParams::default().labels(LABELS);
+    let found = deployments.list(&labelled).await?;
+    Ok(found.items.into_iter().map(Release::of).collect())
+}
+
+/// Reads an election Lease. Returns `None` if it does not exist or cannot be parsed.
+async fn lease(client: &Client, namespace: &str, name: &str) -> kube::Result<Option<Record>> {
+    let kind = GroupVersionKind::gvk("coordination.k8s.io", "v1", "Lease");
+    let resource = ApiResource::from_gvk(&kind);
+    let leases: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &resource);
+    let lease = leases.get_opt(name).await?;
+    let lease = lease.and_then(|it| serde_json::to_value(it).ok());
+    Ok(lease
+        .and_then(|it| election::read(it).ok())
+        .map(|it| it.record))
+}
+
+/// Derives the health from a Lease. Its holder is the leader if it renewed the Lease in time.
+fn evaluate_lease(record: Option<&Record>, now: Micros) -> ControllerHealth {
+    let Some(record) = record else {
+        return ControllerHealth::NoLeader(None);
+    };
+    let renewed = Micros(u64::try_from(record.renewed_micros).unwrap_or(0));
+    let allowed_seconds = u64::from(record.duration_seconds).saturating_add(CLOCK_SKEW_SECONDS);
+    if record.holder.is_empty() || now.since(renewed).0 / 1_000 > allowed_seconds {
+        return ControllerHealth::NoLeader(Some(renewed).filter(|it| it.0 > 0));
+    }
+    ControllerHealth::Leader(record.holder.clone(), record.epoch)
+}
+
+impl Release {
+    pub(in crate::cli) fn of(deployment: Deployment) -> Self {
+        let container = pod(&deployment).and_then(|it| it.containers.first());
+        let arguments = container.and_then(|it| it.args.clone()).unwrap_or_default();
+        Self {
+            deployment,
+            arguments,
+        }
+    }
+
+    /// Returns the spec of the Deployment's pod template.
+    pub(in crate::cli) fn pod(&self) -> Option<&PodSpec> {
+        pod(&self.deployment)
+    }
+
+    /// Returns the served namespaces. Empty means all.
+    pub(in crate::cli) fn namespaces(&self) -> Vec<String> {
+        let listed = self.argument("--namespaces").unwrap_or_default();
+        let names = listed.split(',').filter(|it| !it.is_empty());
+        names.map(str::to_owned).collect()
+    }
+
+    /// Returns the namespace and name of the election Lease.
+    pub(in crate::cli) fn lease(&self) -> (&str, &str) {
+        let argument = |flag| self.argument(flag).unwrap_or_default();
+        (argument("--lease-namespace"), argument("--lease-name"))
+    }
+
+    /// Reads the release's Lease and returns its health.
+    pub(in crate::cli) async fn health(
+        &self,
+        client: &Client,
+        clock: &ServerClock,
+    ) -> kube::Result<ControllerHealth> {
+        if self.argument("--leader-elect") == Some("false") {
+            return Ok(ControllerHealth::Unknown);
+        }
+        let (namespace, name) = self.lease();
+        let record = lease(client, namespace, name).await?;
+        Ok(evaluate_lease(record.as_ref(), Micros(clock.micros())))
+    }
+
+    /// Returns the value of a controller flag. If the flag is repeated, the last value wins, as in
+    /// the controller.
+    pub(in crate::cli) fn argument(&self, flag: &str) -> Option<&str> {
+        let next = self.arguments.iter().skip(1).map(Some).chain([None]);
+        let values = self.arguments.iter().zip(next).filter_map(|(it, next)| {
+            match it.strip_prefix(flag)? {
+                "" => next.map(String::as_str),
+                value => value.strip_prefix('='),
+            }
+        });
+        values.last()
+    }
+}
+
+fn pod(deployment: &Deployment) -> Option<&PodSpec> {
+    deployment.spec.as_ref()?.template.spec.as_ref()
+}
+
+#[cfg(test)]
+impl Controllers {
+    /// Creates releases with the given namespaces and health.
+    pub(in crate::cli) fn for_test(releases: &[(&[&str], ControllerHealth)]) -> Self {
+        let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
+        let releases = releases
+            .iter()
+            .map(|(names, health)| (owned(names), health.clone()));
+        Self {
+            releases: releases.collect(),
+            is_complete: true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_last_value_of_an_argument_counts() {
+        let arguments = "controller --lease-name a --namespaces a,b --lease-name=c --webhook-addr";
+        let arguments: Vec<&str> = arguments.split(' ').collect();
+        let deployment = json!({"spec": {"selector": {}, "template": {"spec": {"containers": [
+            {"name": "controller", "args": arguments},
+        ]}}}});
+        let release = Release::of(serde_json::from_value(deployment).unwrap());
+        assert_eq!(release.argument("--lease-name"), Some("c"));
+        assert_eq!(release.argument("--webhook-addr"), None);
+        assert_eq!(release.namespaces(), ["a", "b"]);
+    }
+
+    #[test]
+    fn only_a_holder_that_renews_the_lease_leads() {
+        let now = Micros(1_000_000_000_000);
+        let renewed = |seconds_ago: u64| Micros(now.0 - seconds_ago * 1_000_000);
+        let record = |holder: &str, seconds_ago: u64| Record {
+            holder: holder.to_owned(),
+            duration_seconds: 15,
+            renewed_micros: i64::try_from(renewed(seconds_ago).0).unwrap(),
+            epoch: 3,
+            ..Record::default()
+        };
+        for (record, expected) in [
+            (
+                Some(record("a", 2)),
+                ControllerHealth::Leader("a".to_owned(), 3),
+            ),
+            (
+                Some(record("a", 60)),
+                ControllerHealth::NoLeader(Some(renewed(60))),
+            ),
+            (
+                Some(record("", 2)),
+                ControllerHealth::NoLeader(Some(renewed(2))),
+            ),
+            (None, ControllerHealth::NoLeader(None)),
+        ] {
+            assert_eq!(evaluate_lease(record.as_ref(), now), expected);
+        }
+    }
+
+    #[test]
+    fn a_view_warns_only_of_its_own_namespaces() {
+        let since = Some(Micros(1_795_255_800_000_000));
+        let controllers = Controllers::for_test(&[
+            (&["a"], ControllerHealth::NoLeader(since)),
+            (&["b"], ControllerHealth::Leader("x".to_owned(), 1)),
+            (&["c"], ControllerHealth::Unknown),
+        ]);
+        assert_eq!(controllers.warnings(["b", "c"]), [""; 0]);
+        assert_eq!(
+            controllers.warnings(["a", "b", "d"]),
+            [
+                "nothing has been granted since 2026-11-21 10:10:00 UTC because no leader is elected; run `sluice check` to diagnose",
+                "no controller serves namespace d (see the chart's controller.namespaces), so nothing is granted or counted there; run `sluice ungate-all --namespaces d` to start the waiting pods without slots",
+            ]
+        );
+        // Without permission to list all releases, an unseen one may serve the namespace.
+        assert_eq!(
+            Controllers::default().health_of("a"),
+            ControllerHealth::Unknown
+        );
+    }
+}

@@ -1,0 +1,228 @@
+//! Explains the state of one pod, claim or Job. Shared by `sluice why` and the live views.
+
+mod classify;
+pub(in crate::cli) mod holders;
+pub(in crate::cli) mod rollout;
+
+use std::borrow::Cow;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::request::{self, RequestInfo};
+use super::snapshot::Snapshot;
+use super::{rows, suggest};
+use crate::cli::output::format;
+use crate::cli::output::table::Tone;
+use crate::ledger::{Amount, Ask, LimitKey, LimitKind, Micros, Reason, RequestPhase};
+use classify::{classify, entries};
+
+/// The state of a pod, claim or Job, and the reason for it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct Explanation {
+    /// `Pod`, `SlotClaim` or `Job`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the object.
+    pub(in crate::cli) namespace: String,
+    /// Name of the object.
+    pub(in crate::cli) name: String,
+    /// UID of the object.
+    uid: String,
+    /// `Waiting`, `Granting`, `Aborting`, `Held`, `Ended` or `NotOurs`.
+    #[schemars(with = "String")]
+    pub(in crate::cli) state: State,
+    /// Machine-readable reason in CamelCase. Matches the event reason of a waiting request, and the
+    /// status reason of a finished claim.
+    pub(in crate::cli) reason: Cow<'static, str>,
+    /// Human-readable message.
+    pub(in crate::cli) message: String,
+    /// Command that fixes the problem, if a single command does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) command: Option<String>,
+    /// Phase of the pod or claim, as displayed by `sluice holders`.
+    phase: String,
+    /// Holder description (`spec.holder`). Only for a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) holder: Option<String>,
+    /// Creation time. A waiting request has been waiting since this time.
+    since: String,
+    /// Priority. Higher values are granted first.
+    priority: i32,
+    /// Limits and locks that the object requests or holds.
+    pub(in crate::cli) limits: Vec<LimitDetail>,
+    /// Warnings, such as data that could not be read.
+    pub(in crate::cli) notes: Vec<String>,
+}
+
+impl Explanation {
+    /// Returns the `reason` field as an enum. Reasons that only an explanation can have, such as
+    /// `NotManaged`, are [`Reason::Unknown`].
+    pub(in crate::cli) fn reason(&self) -> Reason {
+        Reason::parse(&self.reason)
+    }
+}
+
+/// A [`RequestPhase`], or one of the states of an object that is not in the ledger. The variant
+/// names are part of the JSON output.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub(in crate::cli) enum State {
+    Waiting,
+    Granting,
+    Aborting,
+    Held,
+    /// The object has terminated, or its claim was released.
+    Ended,
+    /// The object requests nothing from Sluice.
+    NotOurs,
+}
+
+impl From<RequestPhase> for State {
+    fn from(phase: RequestPhase) -> Self {
+        match phase {
+            RequestPhase::Waiting => Self::Waiting,
+            RequestPhase::Granting => Self::Granting,
+            RequestPhase::Aborting => Self::Aborting,
+            RequestPhase::Held => Self::Held,
+        }
+    }
+}
+
+/// The request's use of one limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct LimitDetail {
+    /// `limit` or `lock`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the limit or lock.
+    pub(in crate::cli) namespace: String,
+    /// Key of the limit or lock.
+    pub(in crate::cli) key: String,
+    /// Number of slots held or requested. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u32>,
+    /// `exclusive` or `shared`. Only for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<String>,
+    /// Whether the slots or the lock are held.
+    pub(in crate::cli) held: bool,
+    /// Fencing token. Only if held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<u64>,
+    /// Time of the grant. Only if held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<String>,
+    /// Total slots. Absent for a lock, and for a limit that does not exist or that you do not have
+    /// permission to read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) of: Option<u64>,
+    /// Number of slots held, or number of holders of a lock. For a rate limit, includes used slots
+    /// that have not been refilled yet. Absent if you do not have permission to read the limit or
+    /// lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) in_use: Option<u64>,
+    /// Queue position, starting at 1. Absent if the request cannot be granted even when slots are
+    /// free, or if you do not have permission to read all waiting requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) position: Option<usize>,
+}
+
+/// Builds the explanation for a pod, claim or Job.
+pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
+    let (state, reason, message) = classify(pod, snapshot);
+    let view = &pod.view;
+    Explanation {
+        kind: request::kind(view.kind()),
+        namespace: view.namespace.to_string(),
+        name: view.name.to_string(),
+        uid: view.uid.to_string(),
+        state,
+        command: suggest::command(Reason::parse(&reason), &view.uid, snapshot),
+        reason,
+        message,
+        phase: pod.phase.clone(),
+        holder: pod.holder.clone(),
+        since: format::time(view.arrival),
+        priority: view.priority,
+        limits: limit_details(pod, snapshot),
+        notes: snapshot.visibility.notes.clone(),
+    }
+}
+
+/// Returns the limits and locks that a request needs or holds.
+fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
+    let uid = &pod.view.uid;
+    let held = entries(snapshot, uid);
+    let mut requested = snapshot.ledger.demand(uid);
+    if requested.is_empty()
+        && !pod.view.is_gate_open()
+        && let Ask::Wants(wants) = &pod.view.ask
+    {
+        requested = wants
+            .mentions
+            .iter()
+            .map(|it| (it.limit.clone(), it.amount))
+            .collect();
+    }
+    for (limit, lease, _) in &held {
+        if !requested.iter().any(|(key, _)| *key == limit.key) {
+            requested.push((limit.key.clone(), lease.amount));
+        }
+    }
+    let detail = |(key, amount): (LimitKey, Amount)| {
+        let limit = snapshot.limits.get(&key);
+        let lease = held.iter().find(|it| it.0.key == key).map(|it| it.1);
+        let waiters = snapshot.ledger.waiters(&key);
+        let own = waiters.iter().find(|it| it.uid == *uid);
+        let (slots, mode) = format::parts(amount);
+        LimitDetail {
+            kind: key.kind.word(),
+            namespace: key.namespace.to_string(),
+            key: key.text(),
+            slots,
+            mode,
+            held: lease.is_some(),
+            token: lease.map(|it| it.token.0),
+            since: lease.map(|it| format::time(it.granted_at)),
+            of: limit
+                .filter(|_| key.kind == LimitKind::Limit)
+                .and_then(|it| it.spec.read())
+                .map(|it| it.capacity),
+            in_use: snapshot.has_read(&key).then(|| limit.map_or(0, rows::used)),
+            position: own
+                .filter(|_| !snapshot.is_partly_read(&key))
+                .and_then(|it| it.position),
+        }
+    };
+    requested.into_iter().map(detail).collect()
+}
+
+/// Returns the request's state as a predicate to follow its name, and the tone to display it in.
+pub(in crate::cli) fn describe_state(
+    explanation: &Explanation,
+    now: Micros,
+    pod: &RequestInfo,
+) -> (String, Tone) {
+    let age = format::age(now, pod.view.arrival);
+    match explanation.state {
+        State::Waiting | State::Aborting => (format!("has been waiting for {age}"), Tone::Notable),
+        State::Granting => ("is being granted".to_owned(), Tone::Good),
+        State::Held if pod.view.claim.is_some() => {
+            (format!("holds its slots ({})", pod.phase), Tone::Good)
+        }
+        State::Held if explanation.reason() == Reason::AwaitingProof => (
+            format!("still holds its slots ({})", pod.phase),
+            Tone::Notable,
+        ),
+        State::Held if pod.phase == "Running" => ("is running".to_owned(), Tone::Good),
+        State::Held if explanation.limits.iter().any(|it| it.held) => {
+            (format!("holds its slots ({})", pod.phase), Tone::Good)
+        }
+        State::Held => (format!("is not waiting ({})", pod.phase), Tone::Good),
+        State::Ended => (format!("has finished ({})", pod.phase), Tone::Plain),
+        State::NotOurs => ("is not managed by Sluice".to_owned(), Tone::Plain),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,371 @@
+//! Tests for the explanations of `sluice why`.
+
+use kube::api::DynamicObject;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::cli::fixtures::{self, limit, snapshot, waiting};
+use crate::cli::query::claims;
+use crate::cli::query::waiting::HiddenRequests;
+
+impl Explanation {
+    /// Asserts the state and the reason, and that the message contains `part`.
+    #[track_caller]
+    fn assert_status(&self, state: State, reason: &str, part: &str) {
+        let message = &self.message;
+        assert_eq!((self.state, &*self.reason), (state, reason), "{message}");
+        assert!(message.contains(part), "{message}");
+    }
+}
+
+/// Explains the first of `pods`.
+fn explain_first(objects: &[DynamicObject], pods: &[DynamicObject]) -> Explanation {
+    explain(&fixtures::pod(&pods[0]), &snapshot(objects, pods))
+}
+
+fn slots(text: &str) -> Value {
+    json!({"sluice.dev/slots": text})
+}
+
+/// Returns a running, ungated pod.
+fn running(name: &str, annotations: Value) -> DynamicObject {
+    let mut pod = waiting(name, 0, annotations);
+    pod.data["spec"]["schedulingGates"] = json!([]);
+    pod.data["spec"]["nodeName"] = "node-1".into();
+    pod.data["status"]["phase"] = "Running".into();
+    pod
+}
+
+/// Returns the annotations of a pod that was granted one slot.
+fn granted(key: &str, uid: &str) -> Value {
+    let record = json!({"attempt": 0, "leases": [
+        {"kind": "ConcurrencyLimit", "namespace": "team", "key": key, "uid": uid, "slots": 1, "token": 1}]});
+    json!({"sluice.dev/slots": key, "sluice.dev/granted": record.to_string()})
+}
+
+#[test]
+fn a_waiting_pod_is_told_who_holds_the_slots_and_how_many_are_ahead() {
+    let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1), ("b", 2)]);
+    let pods = [
+        waiting("last", 3, slots("gpu")),
+        waiting("first", 1, slots("gpu")),
+        waiting("second", 2, slots("gpu")),
+    ];
+    let explanation = explain_first(&[gpu], &pods);
+    explanation.assert_status(State::Waiting, "WaitingForSlots", "");
+    assert_eq!(
+        explanation.message,
+        "limit team/gpu is full; 3 of 3 slots are held, 2 ahead; held in this namespace by a, b (2)"
+    );
+    let part = &explanation.limits[0];
+    assert_eq!(
+        (part.position, part.of, part.in_use),
+        (Some(3), Some(3), Some(3))
+    );
+}
+
+#[test]
+fn states_keep_their_names_in_json() {
+    use RequestPhase::{Aborting, Granting, Held, Waiting};
+    for phase in [Waiting, Granting, Aborting, Held] {
+        assert_eq!(json!(State::from(phase)), json!(phase.as_str()));
+    }
+    assert_eq!(
+        json!([State::Ended, State::NotOurs]),
+        json!(["Ended", "NotOurs"])
+    );
+}
+
+#[test]
+fn every_cause_has_its_sentence() {
+    let small = limit("small", json!({"slots": 1}), &[]);
+    let paused = limit("paused", json!({"slots": 1, "mode": "Paused"}), &[]);
+    let family = limit("family", json!({"slots": 1, "perWorker": {}}), &[]);
+    let mut fresh = limit("fresh", json!({"slots": 1}), &[]);
+    fresh.data["status"] = json!({});
+    let mut quarantined = limit("aside", json!({"slots": 1}), &[]);
+    quarantined.metadata.annotations =
+        Some([("sluice.dev/quarantine".to_owned(), "drill".to_owned())].into());
+    let objects = [small, paused, family, fresh, quarantined];
+    for (requested, reason, message) in [
+        (
+            "nowhere",
+            "LimitNotFound",
+            "limit team/nowhere does not exist",
+        ),
+        ("small=2", "ExceedsLimit", "raise spec.slots"),
+        ("paused", "LimitPaused", "limit team/paused is paused"),
+        (
+            "family",
+            "WorkerUnknown",
+            "the pod's label sluice.dev/worker is missing",
+        ),
+        ("fresh", "NoController", "no controller is responding"),
+        ("aside", "LimitQuarantined", "is quarantined"),
+        (
+            "Small",
+            "BadAnnotation",
+            "entry \"Small\": 'S' is not allowed",
+        ),
+        ("other/x", "LimitNotFound", "limit other/x does not exist"),
+        (
+            "small",
+            "Granting",
+            "slots are available and are being granted",
+        ),
+    ] {
+        let explanation = explain_first(&objects, &[waiting("pod", 1, slots(requested))]);
+        explanation.assert_status(explanation.state, reason, message);
+    }
+    let mut timed_out = waiting("pod", 1, slots("small"));
+    let annotations = timed_out.metadata.annotations.as_mut().unwrap();
+    annotations.insert("sluice.dev/attempt".to_owned(), "timed-out".to_owned());
+    assert_eq!(explain_first(&objects, &[timed_out]).reason, "SlotTimeout");
+    let mut leaving = waiting("pod", 1, slots("nowhere"));
+    leaving.metadata.deletion_timestamp =
+        Some(serde_json::from_value(json!("2026-11-21T10:05:00Z")).unwrap());
+    assert_eq!(explain_first(&objects, &[leaving]).reason, "Deleting");
+}
+
+#[test]
+fn the_gates_of_other_controllers_are_named() {
+    let gpu = limit("gpu", json!({"slots": 1}), &[]);
+    let mut pod = waiting("pod", 1, slots("gpu"));
+    pod.data["spec"]["schedulingGates"] = json!([
+        {"name": "sluice.dev/slots"}, {"name": "kueue.x-k8s.io/admission"}, {"name": "kueue.x-k8s.io/topology"},
+    ]);
+    let named = ". Other gates: kueue.x-k8s.io/admission, kueue.x-k8s.io/topology";
+    explain_first(&[gpu], &[pod]).assert_status(State::Waiting, "OtherGates", named);
+}
+
+#[test]
+fn a_limit_that_may_not_be_read_is_the_reason_that_is_shown() {
+    let pod = waiting("pod", 1, slots("other/x"));
+    let mut found = snapshot(&[], std::slice::from_ref(&pod));
+    found.visibility.readable_namespaces = Some(["team".to_owned()].into());
+    let explanation = explain(&fixtures::pod(&pod), &found);
+    explanation.assert_status(State::Waiting, "LimitNotReadable", "");
+    assert!(
+        explanation
+            .message
+            .starts_with("permission denied reading limit other/x")
+    );
+}
+
+/// The current time in these tests is 10:10.
+#[test]
+fn a_controller_has_some_seconds_to_count_a_waiting_request() {
+    let reason_after = |minute: u32, count: i64| {
+        let mut gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
+        gpu.data["status"]["waiting"] = count.into();
+        explain_first(&[gpu], &[waiting("pod", minute, slots("gpu"))]).reason
+    };
+    assert_eq!(reason_after(10, 0), "WaitingForSlots");
+    assert_eq!(reason_after(9, 0), "NoController");
+    assert_eq!(reason_after(9, 1), "WaitingForSlots");
+}
+
+#[test]
+fn a_pod_that_started_without_a_missing_limit_holds_nothing() {
+    let record = json!({"attempt": 0, "leases": []}).to_string();
+    let pod = running(
+        "a",
+        json!({"sluice.dev/slots": "x", "sluice.dev/granted": record}),
+    );
+    let explanation = explain_first(&[], &[pod]);
+    explanation.assert_status(State::Held, "LimitIgnored", "");
+}
+
+#[test]
+fn a_pod_without_our_label_is_shown_as_not_managed() {
+    let mut pod = waiting("pod", 1, slots("gpu"));
+    pod.metadata.labels = None;
+    let explanation = explain_first(&[], &[pod]);
+    explanation.assert_status(State::Waiting, "NotManaged", "label sluice.dev/managed");
+}
+
+#[test]
+fn a_running_pod_shows_what_it_holds() {
+    let gpu = limit("gpu", json!({"slots": 3}), &[("a", 1)]);
+    let annotations = granted("gpu", "uid-ConcurrencyLimit-gpu");
+    let pod = running("a", annotations.clone());
+    let explanation = explain_first(std::slice::from_ref(&gpu), &[pod]);
+    explanation.assert_status(State::Held, "SlotsGranted", "");
+    assert_eq!(
+        explanation.message,
+        "it has held 1 slot of limit team/gpu since 2026-11-21T10:00:00Z, token 1"
+    );
+    assert!(explanation.limits[0].held);
+
+    let mut taken = gpu.clone();
+    taken.data["status"]["leases"] = json!([]);
+    taken.metadata.annotations =
+        Some([("sluice.dev/release".to_owned(), "uid-a".to_owned())].into());
+    let explanation = explain_first(&[taken], &[running("a", annotations.clone())]);
+    explanation.assert_status(State::Held, "NotCounted", "an operator released its slots");
+
+    let explanation = explain_first(&[], &[running("a", annotations)]);
+    explanation.assert_status(State::Held, "NotCounted", "no longer exists");
+
+    let explanation = explain_first(&[gpu], &[running("past", slots("gpu"))]);
+    explanation.assert_status(
+        State::Held,
+        "NotCounted",
+        "the admission policies were missing",
+    );
+}
+
+#[test]
+fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
+    let confirmed = json!({"slots": 3, "releasePolicy": "Confirmed"});
+    let gpu = limit("gpu", confirmed, &[("a", 1)]);
+    let mut ended = running("a", slots("gpu"));
+    ended.data["status"]["phase"] = "Failed".into();
+    let explanation = explain_first(&[gpu], &[ended.clone()]);
+    explanation.assert_status(
+        State::Ended,
+        "AwaitingProof",
+        "until its termination is confirmed",
+    );
+    let explanation = explain_first(&[], &[ended]);
+    assert_eq!(
+        explanation.message,
+        "it has terminated (Failed) and holds nothing"
+    );
+
+    let explanation = explain_first(&[], &[running("plain", json!({}))]);
+    explanation.assert_status(State::NotOurs, "AsksForNothing", "");
+}
+
+/// Explains a claim in a cluster that contains `objects`.
+fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
+    let read = claims::read(claim, None);
+    let mut found = snapshot(objects, &[]);
+    let limits = std::mem::take(&mut found.limits);
+    let found = Snapshot::of(
+        limits.into_values().collect(),
+        vec![read.view.clone()],
+        Vec::new(),
+        fixtures::NOW,
+    );
+    explain(&read, &found)
+}
+
+#[test]
+fn a_claim_shows_what_it_waits_for_what_it_holds_and_how_it_ended() {
+    let gpu = || limit("gpu", json!({"slots": 2}), &[("a", 2)]);
+    let spec = json!({"slots": [{"limit": "gpu"}], "holder": "host-1: import"});
+    let of = |status| fixtures::claim("c", 1, spec.clone(), status);
+    let explanation = explain_claim(&[gpu()], of(json!({})));
+    let held = "2 of 2 slots are held, 0 ahead";
+    explanation.assert_status(State::Waiting, "WaitingForSlots", held);
+    assert_eq!(explanation.kind, "SlotClaim");
+    assert_eq!(explanation.holder.as_deref(), Some("host-1: import"));
+
+    let mut held = limit("gpu", json!({"slots": 2}), &[("c", 1)]);
+    held.data["status"]["leases"][0]["kind"] = "Claim".into();
+    let grant = json!({"kind": "ConcurrencyLimit", "namespace": "team", "key": "gpu",
+                       "uid": "uid-ConcurrencyLimit-gpu", "slots": 1, "token": 1});
+    let granted = json!({"phase": "Granted", "attempt": 0, "grants": [grant],
+                         "leaseDurationSeconds": 60, "lockDelaySeconds": 5});
+    let explanation = explain_claim(&[held.clone()], of(granted.clone()));
+    explanation.assert_status(State::Held, "SlotsGranted", "token 1");
+
+    let mut released = of(granted.clone());
+    released.data["spec"]["release"] = true.into();
+    let explanation = explain_claim(&[held.clone()], released);
+    explanation.assert_status(State::Held, "Releasing", "");
+
+    let mut revoked = granted;
+    revoked["phase"] = "Revoked".into();
+    revoked["reason"] = "MaxHold".into();
+    revoked["message"] = "it was held too long".into();
+    let explanation = explain_claim(&[held], of(revoked));
+    explanation.assert_status(State::Ended, "MaxHold", "");
+    assert_eq!(
+        explanation.message,
+        "it has finished (Revoked): it was held too long; its slots of limit team/gpu remain in use until its holder is guaranteed to have noticed (at most 68 s)"
+    );
+
+    let denied = json!({"phase": "Denied", "reason": "LimitNotFound", "message": "limit team/x does not exist",
+                        "attempt": 4_294_967_296_u64});
+    let explanation = explain_claim(&[gpu()], of(denied));
+    explanation.assert_status(State::Ended, "LimitNotFound", "");
+}
+
+/// The controller's message is used for causes that only the controller can observe, and for
+/// unreadable limits.
+#[test]
+fn the_message_of_the_controller_is_used_if_reading_is_not_enough() {
+    let free = limit("gpu", json!({"slots": 1}), &[]);
+    let pod = waiting("pod", 1, slots("gpu"));
+    let event = |reason: &str| (reason.to_owned(), "message from the controller".to_owned());
+    let status = |found: &Snapshot| {
+        let explanation = explain(&fixtures::pod(&pod), found);
+        (explanation.reason.into_owned(), explanation.message)
+    };
+    for (reason, counts) in [("AbortRefused", true), ("WaitingForSlots", false)] {
+        let mut found = snapshot(std::slice::from_ref(&free), std::slice::from_ref(&pod));
+        found.events.insert("uid-pod".into(), event(reason));
+        assert_eq!(status(&found) == event(reason), counts, "{reason}");
+        found.visibility.readable_namespaces = Some(["other".to_owned()].into());
+        assert_eq!(status(&found), event(reason));
+    }
+}
+
+#[test]
+fn requests_ahead_are_not_counted_if_some_may_not_be_read() {
+    let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
+    let gpu = limit("gpu", open, &[("a", 1)]);
+    let pod = waiting("pod", 1, slots("gpu"));
+    let mut found = snapshot(&[gpu], std::slice::from_ref(&pod));
+    found.visibility.hidden = HiddenRequests::OtherNamespaces;
+    let explanation = explain(&fixtures::pod(&pod), &found);
+    assert_eq!(explanation.limits[0].position, None);
+    assert_eq!(
+        explanation.message,
+        "limit team/gpu is full; 1 of 1 slots are held; held in this namespace by a"
+    );
+}
+
+#[test]
+fn a_pod_that_can_never_be_counted_is_not_promised_a_count() {
+    let gpu = limit("gpu", json!({"slots": 1}), &[]);
+    let mut pod = running("past", slots("team/gpu"));
+    pod.metadata.namespace = Some("other".to_owned());
+    let explanation = explain_first(&[gpu], &[pod]);
+    explanation.assert_status(
+        State::Held,
+        "NotCounted",
+        "will not be: limit team/gpu does not serve this namespace",
+    );
+}
+
+#[test]
+fn pods_that_failed_or_fit_on_no_node_say_why() {
+    let mut late = running("late", slots("gpu"));
+    late.data["status"] =
+        json!({"phase": "Failed", "reason": "SlotTimeout", "message": "no slots within 9 s"});
+    let mut found = snapshot(&[], std::slice::from_ref(&late));
+    // The pod's status is more specific than the event that preceded the failure.
+    let event = ("SlotTimeout".to_owned(), "it waited too long".to_owned());
+    found.events.insert("uid-late".into(), event);
+    let explanation = explain(&fixtures::pod(&late), &found);
+    assert_eq!(explanation.reason, "SlotTimeout");
+    assert_eq!(
+        explanation.message,
+        "it has terminated (Failed) and holds nothing. SlotTimeout: no slots within 9 s"
+    );
+
+    let gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
+    let mut pod = running("a", granted("gpu", "uid-ConcurrencyLimit-gpu"));
+    pod.data["status"] = json!({"phase": "Pending", "conditions": [
+        {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}]});
+    let explanation = explain_first(&[gpu], &[pod]);
+    explanation.assert_status(State::Held, "SlotsGranted", "");
+    assert!(
+        explanation
+            .message
+            .ends_with("the pod is unschedulable: 0/3 nodes are available")
+    );
+}

@@ -1,0 +1,229 @@
+//! Reads and patches limits and locks. Unparsable objects are still returned, so that their rows
+//! can report the error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Namespace;
+use kube::Client;
+use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
+use serde_json::Value;
+
+use crate::cli::args::Server;
+use crate::cli::args::{connection, kind};
+use crate::cli::error::{CliError, failed};
+use crate::cli::objects::{list_all, list_pages};
+use crate::client::ServerClock;
+use crate::controller::translate;
+use crate::ledger::{Admits, LimitKey, LimitKind, LimitObject, Micros, Parsed, Span, is_misspelt};
+
+/// Returns the API handle for the kind and namespace of `target`.
+pub(in crate::cli) fn api(client: &Client, target: &LimitKey) -> Api<DynamicObject> {
+    let resource = kind::resource(target.kind);
+    Api::namespaced_with(client.clone(), target.namespace.as_str(), &resource)
+}
+
+/// Parses a limit or lock, refilling a rate limit up to `now`.
+pub(in crate::cli) fn read(kind: LimitKind, object: DynamicObject, now: Micros) -> LimitObject {
+    let elapsed = written_at(&object).map_or(Span(0), |at| now.since(at));
+    advance(translate::limit(kind, object), elapsed)
+}
+
+/// Returns the time of the last status write. The status has no such field, but the API server
+/// records it in `managedFields`.
+fn written_at(object: &DynamicObject) -> Option<Micros> {
+    let fields = object.metadata.managed_fields.iter().flatten();
+    let of_status = fields.filter(|it| it.subresource.as_deref() == Some("status"));
+    let at = of_status.filter_map(|it| it.time.as_ref()).max()?;
+    u64::try_from(at.0.as_microsecond()).ok().map(Micros)
+}
+
+/// Returns the limit as it would be after `elapsed`, with a rate limit refilled accordingly.
+pub(in crate::cli) fn advance(mut limit: LimitObject, elapsed: Span) -> LimitObject {
+    let decay = limit.spec.read().and_then(|spec| spec.decay);
+    if let (Some(decay), Parsed::Read(status)) = (decay, &mut limit.status)
+        && status.level.is_some()
+    {
+        let level = status.level_after(decay, elapsed);
+        Arc::make_mut(status).level = level;
+    }
+    limit
+}
+
+/// Lists the limits or the locks in a namespace, or cluster-wide.
+pub(in crate::cli) async fn list(
+    client: &Client,
+    clock: &ServerClock,
+    kind: LimitKind,
+    namespace: Option<&str>,
+) -> Result<Vec<LimitObject>, CliError> {
+    let resource = kind::resource(kind);
+    let api = connection::api(client, &resource, namespace);
+    let objects = list_all(&api, &resource.plural, |_| true).await?;
+    let now = Micros(clock.micros());
+    let read = objects.into_iter().map(|it| read(kind, it, now));
+    Ok(read.collect())
+}
+
+/// Lists both limits and locks in a namespace, or cluster-wide.
+pub(in crate::cli) async fn list_both(
+    client: &Client,
+    clock: &ServerClock,
+    namespace: Option<&str>,
+) -> Result<Vec<LimitObject>, CliError> {
+    let mut found = list(client, clock, LimitKind::Limit, namespace).await?;
+    found.extend(list(client, clock, LimitKind::Lock, namespace).await?);
+    Ok(found)
+}
+
+/// Reads a limit or lock. If it does not exist, the error includes a suggestion.
+pub(in crate::cli) async fn get(
+    server: &Server,
+    target: &LimitKey,
+) -> Result<DynamicObject, CliError> {
+    match find(server, target).await? {
+        Some(object) => Ok(object),
+        None => Err(missing(server, target).await),
+    }
+}
+
+/// Reads a limit or lock, if it exists.
+pub(in crate::cli) async fn find(
+    server: &Server,
+    target: &LimitKey,
+) -> Result<Option<DynamicObject>, CliError> {
+    let api = api(&server.client, target);
+    let found = api.get_opt(target.name.as_str()).await;
+    found.map_err(|source| failed(format!("failed to read {target}"), source))
+}
+
+/// Builds the error for a missing limit or lock, with a suggestion.
+pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliError {
+    let other = target.other_kind();
+    let namespace = &target.namespace;
+    let remedy = if let Ok(Some(_)) = find(server, &other).await {
+        format!(
+            "there is a {} with that name: use {}/{}",
+            other.kind.word(),
+            kind::short(other.kind),
+            other.text()
+        )
+    } else if namespace_is_missing(server, namespace.as_str()).await {
+        let name = target.text();
+        if server.namespace == namespace.as_str() {
+            return no_namespace(&server.namespace);
+        }
+        format!(
+            "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
+        )
+    } else if let Some(hint) = target.meant_as_slots() {
+        hint
+    } else if let Some(candidate) = find_in_other_namespace(server, target).await {
+        let name = candidate.text();
+        format!(
+            "{candidate} exists and serves namespace {}: use {}/{name} to refer to it",
+            server.namespace, candidate.namespace
+        )
+    } else if let Some(candidate) = find_similar(server, target).await {
+        format!(
+            "did you mean {candidate}? Run `sluice limits -n {namespace}` to list limits and locks"
+        )
+    } else {
+        let slots = match target.kind {
+            LimitKind::Limit => " --slots N",
+            LimitKind::Lock => "",
+        };
+        let short = target.short();
+        format!(
+            "run `sluice limits -n {namespace}` to list limits and locks, or `sluice create {short}{slots} -n {namespace}` to create it"
+        )
+    };
+    CliError::Missing(format!("{target} does not exist; {remedy}"))
+}
+
+/// Finds a limit or lock of the same name in another namespace that serves the current one.
+/// Requires permission to list cluster-wide.
+async fn find_in_other_namespace(server: &Server, target: &LimitKey) -> Option<LimitKey> {
+    let resource = kind::resource(target.kind);
+    let api = connection::api(&server.client, &resource, None);
+    let params = ListParams::default().fields(&format!("metadata.name={}", target.name));
+    let mut found = Vec::new();
+    let collect = |it: DynamicObject| found.push(translate::limit(target.kind, it));
+    list_pages(&api, &resource.plural, params, collect)
+        .await
+        .ok()?;
+    found.retain(|it| it.key.namespace != target.namespace);
+    let own = server.namespace.as_str();
+    let mut labels = BTreeMap::new();
+    if found.iter().any(has_namespace_selector) {
+        let namespaces: Api<Namespace> = Api::all(server.client.clone());
+        let namespace = namespaces.get_opt(own).await.ok().flatten();
+        let read = namespace.map(|it| translate::label_map(it.metadata.labels));
+        labels.extend(read.map(|read| (own.into(), read)));
+    }
+    let serves = |it: &LimitObject| {
+        let spec = it.spec.read();
+        spec.is_some_and(|spec| spec.admits.admits(&it.key.namespace, &own.into(), &labels))
+    };
+    found.into_iter().find(serves).map(|it| it.key)
+}
+
+/// Finds an existing limit or lock with a similar name, and returns it in command-line form.
+async fn find_similar(server: &Server, target: &LimitKey) -> Option<String> {
+    let namespace = Some(target.namespace.as_str());
+    let all = list(&server.client, &server.clock, target.kind, namespace);
+    let all = all.await.ok()?;
+    let mut keys = all.into_iter().map(|it| it.key);
+    let candidate = keys.find(|it| is_misspelt(target.name.as_str(), it.name.as_str()))?;
+    Some(candidate.short())
+}
+
+/// Builds the error for a current namespace that does not exist.
+pub(in crate::cli) fn no_namespace(name: &str) -> CliError {
+    CliError::Missing(format!(
+        "namespace {name} does not exist; run `kubectl get namespaces` to list them, and select one with -n"
+    ))
+}
+
+/// Returns whether a namespace is known not to exist.
+pub(in crate::cli) async fn namespace_is_missing(server: &Server, name: &str) -> bool {
+    let namespaces: Api<Namespace> = Api::all(server.client.clone());
+    matches!(namespaces.get_opt(name).await, Ok(None))
+}
+
+/// Applies a merge patch to a limit or lock. A UID precondition makes it fail if the object was
+/// recreated since it was read.
+pub(in crate::cli) async fn merge(
+    server: &Server,
+    target: &LimitKey,
+    object: &DynamicObject,
+    patch: Value,
+) -> Result<DynamicObject, CliError> {
+    let patched = merge_in(&server.client, target, object, patch).await;
+    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+}
+
+/// Like [`merge`], but returns the raw API error.
+pub(in crate::cli) async fn merge_in(
+    client: &Client,
+    target: &LimitKey,
+    object: &DynamicObject,
+    mut patch: Value,
+) -> kube::Result<DynamicObject> {
+    patch["metadata"]["uid"] = object.metadata.uid.as_deref().into();
+    let patch = Patch::Merge(patch);
+    let api = api(client, target);
+    api.patch(target.name.as_str(), &PatchParams::default(), &patch)
+        .await
+}
+
+/// Returns whether a limit selects the namespaces that it serves by label.
+pub(in crate::cli) fn has_namespace_selector(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|spec| matches!(spec.admits, Admits::Selector(_)))
+}
+
+/// Returns whether a limit is a family, which has a separate limit for each worker.
+pub(in crate::cli) fn is_family(object: &DynamicObject) -> bool {
+    object.data["spec"]["perWorker"].is_object()
+}

@@ -1,0 +1,329 @@
+//! Output rows for limits, locks and their holders. The field names are part of the `-o json`
+//! format and must not change.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::controller_health::ControllerHealth;
+use super::request::{self, HolderInfo};
+use crate::cli::output::format;
+use crate::cli::output::table::{Cell, Table, Tone};
+use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
+
+/// Summary of a limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct LimitRow {
+    /// `limit` or `lock`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the limit or lock.
+    pub(in crate::cli) namespace: String,
+    /// Key, as used in annotations.
+    pub(in crate::cli) key: String,
+    /// Name of the object.
+    pub(in crate::cli) name: String,
+    /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u64>,
+    /// Whether this is a family, which has a separate limit for each worker.
+    pub(in crate::cli) per_worker: bool,
+    /// Number of slots held, or number of holders of a lock, including adopted holders. For a rate
+    /// limit, includes used slots that have not been refilled yet.
+    pub(in crate::cli) in_use: u64,
+    /// Slots used outside Sluice, as last reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) outside: Option<u64>,
+    /// Number of waiting requests. May be up to five seconds old.
+    pub(in crate::cli) waiting: i64,
+    /// `Active`, `Paused` or `Disabled`. Absent if the spec is invalid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<&'static str>,
+    /// Status of the `Ready` condition. Absent if no controller has set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) ready: Option<bool>,
+    /// Reason of the `Ready` condition.
+    pub(in crate::cli) reason: String,
+    /// Message of the `Ready` condition, or a description of the problem if there is no such
+    /// condition.
+    pub(in crate::cli) message: String,
+}
+
+/// A holder of a limit or lock.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::cli) struct HolderRow {
+    /// `Pod`, `SlotClaim` or `Job`.
+    pub(in crate::cli) kind: &'static str,
+    /// Namespace of the holder.
+    pub(in crate::cli) namespace: String,
+    /// Name of the holder.
+    pub(in crate::cli) name: String,
+    /// UID of the holder.
+    pub(in crate::cli) uid: String,
+    /// Number of slots held. Absent for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slots: Option<u32>,
+    /// `exclusive` or `shared`. Only for a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) mode: Option<String>,
+    /// Time of the grant.
+    pub(in crate::cli) since: String,
+    /// Fencing token, or 0 if none was issued.
+    pub(in crate::cli) token: u64,
+    /// Attempt number of the request that was granted.
+    pub(in crate::cli) attempt: String,
+    /// Whether the holder was found running and exceeds the capacity. Nothing is granted until it
+    /// fits.
+    pub(in crate::cli) adopted: bool,
+    /// For a pod: its phase, `Terminating` or `Gated` (the grant is in progress). For a claim: its
+    /// phase, `Releasing` (released by its holder) or `Reusable` (pooled by its client for
+    /// successive acquisitions). For a Job: its status. `Gone` if the object no longer exists.
+    /// Absent if you do not have permission to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) phase: Option<String>,
+    /// Holder description (`spec.holder`). Only for a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) holder: Option<String>,
+    /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) owner: Option<String>,
+}
+
+/// Builds the row of a limit or lock.
+pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
+    let spec = limit.spec.read();
+    let status = limit.status.read();
+    let ready = status.and_then(|it| it.conditions.get("Ready"));
+    let broken = match (&limit.spec, &limit.status) {
+        (Parsed::Broken(error), _) => format!("spec: {error}"),
+        (_, Parsed::Broken(error)) => format!("status: {error}"),
+        _ => "no controller has reconciled it yet".to_owned(),
+    };
+    LimitRow {
+        kind: limit.key.kind.word(),
+        namespace: limit.key.namespace.to_string(),
+        key: limit.key.text(),
+        name: limit.key.name.to_string(),
+        slots: spec
+            .filter(|_| limit.key.kind == LimitKind::Limit)
+            .map(|spec| spec.capacity),
+        per_worker: spec.is_some_and(|spec| spec.family.is_some()),
+        in_use: used(limit),
+        outside: limit.counted_outside().map(|outside| outside.units),
+        waiting: status.map_or(0, |it| it.waiting),
+        mode: spec.map(|spec| format::mode(spec.mode)),
+        ready: ready.map(|it| it.holds),
+        reason: ready.map(|it| it.reason.to_string()).unwrap_or_default(),
+        message: ready.map_or(broken, |it| it.message.to_string()),
+    }
+}
+
+/// Returns the number of slots held, or the number of holders of a lock.
+pub(in crate::cli) fn held(limit: &LimitObject) -> u64 {
+    let status = limit.status.read();
+    match limit.key.kind {
+        LimitKind::Limit => status.map_or(0, |it| it.units()),
+        LimitKind::Lock => status.map_or(0, |it| {
+            u64::try_from(it.entries().count()).unwrap_or(u64::MAX)
+        }),
+    }
+}
+
+/// Like [`held`], but includes the used slots of a rate limit that have not been refilled yet.
+pub(in crate::cli) fn used(limit: &LimitObject) -> u64 {
+    let decays = limit.spec.read().is_some_and(|spec| spec.decay.is_some());
+    let level = limit.status.read().and_then(|status| status.level);
+    let level = level.filter(|_| decays).map_or(0, Level::slots);
+    held(limit).saturating_add(level)
+}
+
+/// Renders a table of limits and locks. `namespaces` adds the NAMESPACE column.
+pub(in crate::cli) fn limit_table(rows: &[LimitRow], namespaces: bool) -> String {
+    let mut table = Table::new("NAMESPACE KEY SLOTS IN-USE WAITING MODE READY REASON");
+    for row in rows {
+        table.row([
+            row.namespace.as_str().into(),
+            row.short().into(),
+            row.slots_text().into(),
+            Cell::toned(row.in_use_text(), row.load()),
+            row.waiting.to_string().into(),
+            mode_cell(row.mode),
+            ready_cell(row.ready),
+            row.reason.as_str().into(),
+        ]);
+    }
+    table.keep_if(namespaces, "NAMESPACE");
+    table.render()
+}
+
+impl LimitRow {
+    /// Applies the controllers' health to the row. Without an active controller, the stored `Ready`
+    /// condition is stale and is replaced.
+    pub(in crate::cli) fn with_health(mut self, health: &ControllerHealth) -> Self {
+        let reason = match health {
+            ControllerHealth::Leader(..) | ControllerHealth::Unknown => return self,
+            ControllerHealth::NoLeader(_) => Reason::NoController,
+            ControllerHealth::Unserved => Reason::NamespaceNotServed,
+        };
+        (self.ready, self.reason) = (None, reason.to_string());
+        self
+    }
+
+    /// Returns the key in command-line form.
+    pub(in crate::cli) fn short(&self) -> String {
+        format::short(self.kind, &self.key)
+    }
+
+    /// Returns `3` for a limit, `3/worker` for a family, and `-` for a lock.
+    pub(in crate::cli) fn slots_text(&self) -> String {
+        match self.slots {
+            Some(slots) if self.per_worker => format!("{slots}/worker"),
+            Some(slots) => slots.to_string(),
+            None => "-".to_owned(),
+        }
+    }
+
+    /// Returns `27`, or `27+18` if another 18 slots are used outside Sluice.
+    pub(in crate::cli) fn in_use_text(&self) -> String {
+        match self.outside {
+            Some(outside) if outside > 0 => format!("{}+{outside}", self.in_use),
+            Some(_) | None => self.in_use.to_string(),
+        }
+    }
+
+    /// Returns whether every slot is either held or used outside Sluice.
+    fn is_full(&self, slots: u64) -> bool {
+        let used = self.in_use.saturating_add(self.outside.unwrap_or(0));
+        used >= slots && used > 0
+    }
+
+    /// Returns the tone of the usage cell, which highlights full and overcommitted limits.
+    pub(in crate::cli) fn load(&self) -> Tone {
+        match self.slots {
+            _ if self.per_worker => Tone::Plain,
+            Some(slots) if self.in_use > slots => Tone::Bad,
+            Some(slots) if self.is_full(slots) && slots > 0 => Tone::Notable,
+            Some(_) | None => Tone::Plain,
+        }
+    }
+
+    /// Returns a short description of any unusual state, and its tone. The description is empty if
+    /// there is none.
+    pub(in crate::cli) fn state(&self) -> (String, Tone) {
+        let more = self.slots.and_then(|slots| self.in_use.checked_sub(slots));
+        match (self.mode, self.ready) {
+            (Some("Paused"), _) => ("Paused".to_owned(), Tone::Notable),
+            (Some("Disabled"), _) => ("Disabled: pods start immediately".to_owned(), Tone::Faint),
+            (_, None) if !self.reason.is_empty() => (self.reason.clone(), Tone::Notable),
+            (_, None) => ("Not reconciled yet".to_owned(), Tone::Notable),
+            (_, Some(false)) => (self.reason.clone(), Tone::Bad),
+            _ if self.per_worker => (String::new(), Tone::Plain),
+            _ => match more {
+                Some(more) if more > 0 => (format!("{more} over capacity"), Tone::Notable),
+                _ if self.slots.is_some_and(|slots| self.is_full(slots)) => {
+                    ("Full".to_owned(), Tone::Plain)
+                }
+                Some(_) | None => (String::new(), Tone::Plain),
+            },
+        }
+    }
+}
+
+fn mode_cell(mode: Option<&'static str>) -> Cell {
+    match mode {
+        Some("Active") => "Active".into(),
+        Some(other) => Cell::toned(other, Tone::Notable),
+        None => Cell::toned("?", Tone::Bad),
+    }
+}
+
+fn ready_cell(ready: Option<bool>) -> Cell {
+    match ready {
+        Some(true) => Cell::toned("True", Tone::Good),
+        Some(false) => Cell::toned("False", Tone::Bad),
+        None => Cell::toned("-", Tone::Faint),
+    }
+}
+
+/// Returns all leases of a limit or lock. The flag is true for leases in `status.adopted`.
+pub(in crate::cli) fn entries(limit: &LimitObject) -> impl Iterator<Item = (&Lease, bool)> {
+    let status = limit.status.read();
+    let leases = status.into_iter().flat_map(|it| &it.leases);
+    let adopted = status.into_iter().flat_map(|it| &it.adopted);
+    let leases = leases.map(|lease| (lease, false));
+    leases.chain(adopted.map(|lease| (lease, true)))
+}
+
+/// Like [`entries`], but sorted oldest first.
+pub(in crate::cli) fn leases(limit: &LimitObject) -> Vec<(&Lease, bool)> {
+    let mut all: Vec<_> = entries(limit).collect();
+    all.sort_by_key(|(lease, _)| (lease.granted_at, lease.token));
+    all
+}
+
+/// Builds one row per holder of a limit or lock, oldest first.
+pub(in crate::cli) fn holders(limit: &LimitObject, holder_info: &HolderInfo) -> Vec<HolderRow> {
+    let row = |(lease, adopted): (&Lease, bool)| {
+        let (slots, mode) = format::parts(lease.amount);
+        let lookup = holder_info.get(&lease.uid);
+        let read = lookup.and_then(Option::as_ref);
+        HolderRow {
+            kind: request::kind(lease.kind),
+            namespace: lease.namespace.to_string(),
+            name: lease.name.to_string(),
+            uid: lease.uid.to_string(),
+            slots,
+            mode,
+            since: format::time(lease.granted_at),
+            token: lease.token.0,
+            attempt: lease.attempt.to_string(),
+            adopted,
+            phase: lookup.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
+            holder: read.and_then(|it| it.holder.clone()),
+            owner: read.and_then(|it| it.owner.clone()),
+        }
+    };
+    leases(limit).into_iter().map(row).collect()
+}
+
+/// Renders a table of holders.
+pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now: Micros) -> String {
+    let amount = match limit.key.kind {
+        LimitKind::Limit => "SLOTS",
+        LimitKind::Lock => "MODE",
+    };
+    let mut table = Table::new(&format!(
+        "NAMESPACE NAME {amount} SINCE TOKEN ATTEMPT ADOPTED PHASE HOLDER"
+    ));
+    for (row, (lease, _)) in rows.iter().zip(leases(limit)) {
+        table.row([
+            row.namespace.as_str().into(),
+            request::short(lease.kind, &row.name).into(),
+            format::amount(lease.amount).into(),
+            format::age(now, lease.granted_at).into(),
+            row.token.to_string().into(),
+            row.attempt.as_str().into(),
+            match row.adopted {
+                true => Cell::toned("yes", Tone::Bad),
+                false => "no".into(),
+            },
+            match row.phase.as_deref() {
+                Some("Gone") => Cell::toned("Gone", Tone::Notable),
+                Some(phase) => phase.into(),
+                None => Cell::toned("?", Tone::Faint),
+            },
+            row.holder.as_deref().unwrap_or_default().into(),
+        ]);
+    }
+    table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
+    table.render()
+}
+
+/// Returns `quarantined` or `paused` if the limit grants nothing even when slots are free.
+pub(in crate::cli) fn halted_state(limit: &LimitObject) -> Option<&'static str> {
+    match limit.spec.read().map(|spec| spec.mode) {
+        _ if limit.set_aside.is_some() => Some("quarantined"),
+        Some(Mode::Paused) => Some("paused"),
+        Some(Mode::Disabled | Mode::Active) | None => None,
+    }
+}

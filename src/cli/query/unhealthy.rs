@@ -1,0 +1,243 @@
+//! Finds pods that hold slots without doing their work, especially those waiting for proof of
+//! termination.
+//!
+//! Pods and nodes are read with the user's credentials, and a pod that cannot be read is not
+//! reported. The number of API requests is bounded. Tested in `tests/it/cli/unhealthy.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::stream::{self, StreamExt as _};
+use k8s_openapi::api::core::v1::Node;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use kube::{Client, ResourceExt as _};
+
+use super::health::{self, Problem, Severity};
+use super::request::{self, HolderInfo, ObjectKeys, READS_MAX};
+use super::{limits, pods, rows};
+use crate::api::names;
+use crate::cli::args::target::qualified_args;
+use crate::cli::objects::list_pages;
+use crate::controller::translate;
+use crate::ledger::{
+    End, HolderKind, Lease, LimitKey, LimitObject, Micros, Name, ReleasePolicy, Uid,
+};
+
+/// The maximum number of pods to look up individually. With more holders, pods are listed first.
+const LOOKUPS_MAX: usize = 1_000;
+/// The maximum number of claims to read for their `podRef`.
+const CLAIMS_MAX: usize = 64;
+/// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
+/// conditions.
+const NODES_MAX: usize = 32;
+/// The maximum number of limits to read a second time.
+const REREADS_MAX: usize = 16;
+/// The time within which a controller removes the lease of a pod that was deleted normally.
+const RELEASED_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum number of holders that one command describes.
+pub(in crate::cli) const DESCRIBED_MAX: usize = 5;
+
+/// A holder with a problem.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct Unhealthy {
+    pub(in crate::cli) limit: LimitKey,
+    pub(in crate::cli) lease: Lease,
+    /// The pod that has the problem, if the holder is a claim with a `podRef`.
+    pod_ref: Option<Name>,
+    pub(in crate::cli) problem: Problem,
+    /// Whether the slots stay held until there is proof of termination or an operator releases them.
+    pub(in crate::cli) needs_proof: bool,
+}
+
+impl Unhealthy {
+    /// Returns the problem as a sentence that starts with the holder's name.
+    pub(in crate::cli) fn summary(&self) -> String {
+        let (lease, description) = (&self.lease, &self.problem.description);
+        let (namespace, name) = (&lease.namespace, &lease.name);
+        let limit = &self.limit;
+        let mut text = match &self.pod_ref {
+            Some(pod) => {
+                format!("claim {namespace}/{name} holds {limit} for pod {pod}, which {description}")
+            }
+            None => format!("pod {namespace}/{name} holds {limit} and {description}"),
+        };
+        if self.needs_proof {
+            text.push_str("; it is waiting for proof of termination (AwaitingProof)");
+        }
+        text
+    }
+
+    /// Returns the fix for a holder that needs proof.
+    pub(in crate::cli) fn fix(&self) -> String {
+        // A StatefulSet reuses pod names, so a name could select the successor by the time the command runs.
+        format!(
+            "make sure that its containers have stopped, then run `sluice release {} --holder {} --force --reason 'containers have stopped'`",
+            qualified_args(&self.limit),
+            self.lease.uid
+        )
+    }
+
+    /// Returns the summary, followed by the fix if there is one.
+    pub(in crate::cli) fn message(&self) -> String {
+        match self.needs_proof {
+            true => format!("{}: {}", self.summary(), self.fix()),
+            false => self.summary(),
+        }
+    }
+}
+
+/// Returns a message for each of the first [`DESCRIBED_MAX`] holders, and one that counts the others.
+pub(in crate::cli) fn messages(holders: &[Unhealthy]) -> Vec<String> {
+    let described = holders.iter().take(DESCRIBED_MAX).map(Unhealthy::message);
+    let more = holders.len().saturating_sub(DESCRIBED_MAX);
+    let more = (more > 0).then(|| format!("and {more} more with a problem"));
+    described.chain(more).collect()
+}
+
+/// The result of an inspection.
+#[derive(Debug, Default)]
+pub(in crate::cli) struct Report {
+    /// The holders with a problem. Those that need proof come first.
+    pub(in crate::cli) unhealthy: Vec<Unhealthy>,
+    /// The number of holders whose pods were not read.
+    pub(in crate::cli) unread: usize,
+}
+
+/// Returns whether a limit or lock has `releasePolicy: Confirmed`.
+pub(in crate::cli) fn requires_proof(limit: &LimitObject) -> bool {
+    let spec = limit.spec.read();
+    spec.is_some_and(|it| it.release == ReleasePolicy::Confirmed)
+}
+
+/// Inspects the pods that hold these limits and locks, directly or through a claim. `only` selects a single holder.
+pub(in crate::cli) async fn inspect(
+    client: &Client,
+    limits: &[&LimitObject],
+    only: Option<&Uid>,
+    now: Micros,
+) -> Report {
+    let mut leases = Vec::new();
+    for limit in limits {
+        let held = rows::entries(limit).map(|it| it.0);
+        let held = held.filter(|it| !it.amount.is_rate() && only.is_none_or(|uid| *uid == it.uid));
+        leases.extend(held.map(|lease| (*limit, lease)));
+    }
+    let of_kind = |kind| request::keys(leases.iter().map(|it| it.1).filter(|it| it.kind == kind));
+    let (mut keys, claims) = (of_kind(HolderKind::Pod), of_kind(HolderKind::Claim));
+    let claims: ObjectKeys = claims.into_iter().take(CLAIMS_MAX).collect();
+    let claims = request::lookup(client, HolderKind::Claim, &claims).await;
+    let pod_of = |claim: &Uid| {
+        claims
+            .get(claim)?
+            .as_ref()?
+            .view
+            .claim
+            .as_ref()?
+            .pod
+            .clone()
+    };
+    for (_, lease) in &leases {
+        let pod = pod_of(&lease.uid);
+        keys.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
+    }
+    let holder_info = read_pods(client, &keys).await;
+    let nodes = read_nodes(client, &holder_info).await;
+    let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
+        let pod_ref = pod_of(&lease.uid);
+        let pod = holder_info
+            .get(pod_ref.as_ref().map_or(&lease.uid, |it| &it.0))?
+            .as_ref();
+        // A claim is revoked automatically when its pod has terminated or is gone.
+        if pod_ref.is_some() && pod.is_none_or(|it| it.view.end() != End::Live) {
+            return None;
+        }
+        let is_node_ready = pod.and_then(|it| nodes.get(it.view.node.as_ref()?).copied());
+        let problem = health::diagnose(pod, is_node_ready, now)?;
+        Some(Unhealthy {
+            limit: limit.key.clone(),
+            lease: lease.clone(),
+            pod_ref: pod_ref.map(|it| it.1),
+            needs_proof: requires_proof(limit) && problem.severity != Severity::Informational,
+            problem,
+        })
+    });
+    let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
+    remove_released(client, &holder_info, &mut unhealthy).await;
+    unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
+    Report {
+        unhealthy,
+        unread: keys.len().saturating_sub(holder_info.len()),
+    }
+}
+
+async fn read_pods(client: &Client, keys: &ObjectKeys) -> HolderInfo {
+    let mut holder_info = HolderInfo::new();
+    if keys.len() > LOOKUPS_MAX {
+        let api = request::api(client, HolderKind::Pod, None);
+        let managed = ListParams::default().labels(names::MANAGED);
+        let listed = list_pages(&api, "pods", managed, |pod| {
+            let uid = Uid::from(pod.uid().unwrap_or_default().as_str());
+            if keys.contains_key(&uid)
+                && let Ok(pod) = pods::read(&pod, None)
+            {
+                holder_info.insert(uid, Some(pod));
+            }
+        });
+        // Pods that cannot be listed are looked up below, or counted as unread.
+        let _ = listed.await;
+    }
+    let mut rest = keys.clone();
+    rest.retain(|uid, _| !holder_info.contains_key(uid));
+    let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
+    holder_info.extend(request::lookup(client, HolderKind::Pod, &rest).await);
+    holder_info
+}
+
+/// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.
+async fn read_nodes(client: &Client, holder_info: &HolderInfo) -> BTreeMap<Name, bool> {
+    let mut pods: Vec<_> = holder_info.values().flatten().collect();
+    pods.sort_by_key(|it| !(it.view.deleting || it.health.is_marked_not_ready));
+    let mut names = BTreeSet::new();
+    for node in pods.into_iter().filter_map(|it| it.view.node.clone()) {
+        if names.len() < NODES_MAX {
+            names.insert(node);
+        }
+    }
+    let resource = ApiResource::erase::<Node>(&());
+    let api: &Api<DynamicObject> = &Api::all_with(client.clone(), &resource);
+    let reads = names.into_iter().map(|name| async move {
+        let node = api.get(name.as_str()).await.ok()?;
+        Some((name, health::is_ready(&node)))
+    });
+    let nodes: Vec<_> = stream::iter(reads)
+        .buffer_unordered(READS_MAX)
+        .collect()
+        .await;
+    nodes.into_iter().flatten().collect()
+}
+
+/// Removes pods that were deleted normally after their limit was read, which would otherwise look
+/// like holders that vanished without proof.
+async fn remove_released(
+    client: &Client,
+    holder_info: &HolderInfo,
+    unhealthy: &mut Vec<Unhealthy>,
+) {
+    let is_gone = |it: &Unhealthy| matches!(holder_info.get(&it.lease.uid), Some(None));
+    let keys: BTreeSet<LimitKey> = unhealthy
+        .iter()
+        .filter(|it| it.needs_proof && is_gone(it))
+        .map(|it| it.limit.clone())
+        .collect();
+    if !keys.is_empty() {
+        tokio::time::sleep(RELEASED_WITHIN).await;
+    }
+    for key in keys.into_iter().take(REREADS_MAX) {
+        let Ok(object) = limits::api(client, &key).get_opt(key.name.as_str()).await else {
+            continue;
+        };
+        let limit = object.map(|it| translate::limit(key.kind, it));
+        let held = request::keys(limit.iter().flat_map(rows::entries).map(|it| it.0));
+        unhealthy.retain(|it| it.limit != key || held.contains_key(&it.lease.uid));
+    }
+}

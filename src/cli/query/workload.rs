@@ -1,0 +1,203 @@
+//! Maps pods to the workloads that own them. Users refer to Jobs and Deployments by name, while
+//! Sluice tracks only their pods.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::DynamicObject;
+
+use crate::cli::args::kind::matches_kind;
+use crate::cli::output::table::printable;
+
+/// The one workload kind that owns its pods indirectly through Jobs.
+pub(in crate::cli) const CRON_JOB: &str = "CronJob";
+
+/// The workload kinds, as (kind, API group, short name). The last two belong to Argo Workflows and
+/// Tekton, which create pods without a Job.
+const KINDS: [(&str, &str, &str); 8] = [
+    (CRON_JOB, "batch", "cj"),
+    ("Job", "batch", "job"),
+    ("Deployment", "apps", "deploy"),
+    ("StatefulSet", "apps", "sts"),
+    ("ReplicaSet", "apps", "rs"),
+    ("DaemonSet", "apps", "ds"),
+    ("Workflow", "argoproj.io", "wf"),
+    ("TaskRun", "tekton.dev", "tr"),
+];
+
+/// The label on a Deployment's pods whose value is the suffix of the ReplicaSet's name.
+const HASH: &str = "pod-template-hash";
+
+/// The kind and name of a workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::cli) struct Workload {
+    pub(in crate::cli) kind: &'static str,
+    pub(in crate::cli) name: String,
+}
+
+/// The ownership metadata of a pod.
+#[derive(Clone, Copy)]
+pub(in crate::cli) struct OwnerInfo<'a> {
+    controller: Option<&'a OwnerReference>,
+    template: Option<&'a String>,
+}
+
+impl<'a> OwnerInfo<'a> {
+    pub(in crate::cli) fn new(
+        owners: &'a [OwnerReference],
+        labels: Option<&'a BTreeMap<String, String>>,
+    ) -> Self {
+        Self {
+            controller: owners.iter().find(|it| it.controller == Some(true)),
+            template: labels.and_then(|labels| labels.get(HASH)),
+        }
+    }
+}
+
+impl<'a> From<&'a DynamicObject> for OwnerInfo<'a> {
+    fn from(pod: &'a DynamicObject) -> Self {
+        let owners = pod.metadata.owner_references.as_deref();
+        Self::new(owners.unwrap_or_default(), pod.metadata.labels.as_ref())
+    }
+}
+
+impl Workload {
+    /// Parses `job/render`, or `job.batch/render` as printed by kubectl.
+    pub(in crate::cli) fn parse(text: &str) -> Option<Self> {
+        let (kind, name) = text.split_once('/')?;
+        let mut kinds = KINDS.iter();
+        let (kind, ..) =
+            kinds.find(|(name, group, short)| matches_kind(kind, name, group, short))?;
+        let plain = !name.is_empty() && !name.contains('/');
+        plain.then(|| Self {
+            kind,
+            name: name.to_owned(),
+        })
+    }
+
+    /// Returns the workload of a pod. For a Deployment's pod, this is the Deployment rather than
+    /// the ReplicaSet.
+    pub(in crate::cli) fn of<'a>(pod: impl Into<OwnerInfo<'a>>) -> Option<Self> {
+        let info = pod.into();
+        let owner = Self::owner(info)?;
+        let of_deployment = info
+            .template
+            .and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+        Some(match of_deployment {
+            Some(name) if owner.kind == "ReplicaSet" => Self {
+                kind: "Deployment",
+                name: name.to_owned(),
+            },
+            _ => owner,
+        })
+    }
+
+    /// Returns the direct owner of a pod. For a Deployment's pod, this is the ReplicaSet.
+    fn owner(info: OwnerInfo<'_>) -> Option<Self> {
+        let owner = info.controller?;
+        let (kind, ..) = KINDS.iter().find(|it| it.0 == owner.kind)?;
+        Some(Self {
+            kind,
+            name: owner.name.clone(),
+        })
+    }
+
+    /// Returns the name in command-line form: `deploy/web`.
+    pub(in crate::cli) fn short(&self) -> String {
+        let kind = KINDS.iter().find(|it| it.0 == self.kind);
+        format!("{}/{}", kind.map_or(self.kind, |it| it.2), self.name)
+    }
+
+    /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
+    pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
+        let info = pod.into();
+        [Self::of(info), Self::owner(info)]
+            .iter()
+            .flatten()
+            .any(|it| it == self)
+    }
+}
+
+/// Formats the owner of a pod for display. The owner can be any controller, such as a RayCluster.
+pub(in crate::cli) fn display_owner(info: OwnerInfo<'_>) -> Option<String> {
+    let owner = info.controller?;
+    let of_any = || format!("{} {}", owner.kind, owner.name);
+    let display_owner = Workload::of(info).map_or_else(of_any, |workload| workload.to_string());
+    Some(printable(&display_owner))
+}
+
+/// Returns the `pod-template-hash` of a Deployment's pod.
+pub(in crate::cli) fn template(info: OwnerInfo<'_>) -> Option<String> {
+    info.template.cloned()
+}
+
+impl std::fmt::Display for Workload {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::fixtures;
+
+    #[test]
+    fn workloads_as_kubectl_writes_them() {
+        for (text, display_owner) in [
+            ("job/render", Some("Job render")),
+            ("Deploy/web", Some("Deployment web")),
+            ("sts/db", Some("StatefulSet db")),
+            ("cronjob/report", Some("CronJob report")),
+            ("cj/report", Some("CronJob report")),
+            ("deployment.apps/web", Some("Deployment web")),
+            ("Deployments.v1.apps/web", Some("Deployment web")),
+            ("job.batch/render", Some("Job render")),
+            ("wf/nightly", Some("Workflow nightly")),
+            ("workflow.argoproj.io/nightly", Some("Workflow nightly")),
+            ("taskrun/build", Some("TaskRun build")),
+            ("job.apps/render", None),
+            ("pod/a", None),
+            ("render", None),
+            ("job/", None),
+        ] {
+            let found = Workload::parse(text).map(|it| it.to_string());
+            assert_eq!(found.as_deref(), display_owner, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_pod_belongs_to_its_deployment() {
+        let mut pod = fixtures::waiting("web-7d9f-x2", 0, json!({}));
+        assert_eq!(Workload::of(&pod), None);
+        let owner = |kind: &str| {
+            serde_json::from_value(json!([
+                {"apiVersion": "apps/v1", "kind": kind, "name": "web-7d9f", "uid": "u", "controller": true}
+            ]))
+        };
+        pod.metadata.owner_references = owner("ReplicaSet").unwrap();
+        assert_eq!(
+            Workload::of(&pod).unwrap().to_string(),
+            "ReplicaSet web-7d9f"
+        );
+        let labels = pod.metadata.labels.as_mut().unwrap();
+        labels.insert(HASH.to_owned(), "7d9f".to_owned());
+        let of_pod = Workload::of(&pod).unwrap();
+        assert_eq!(of_pod.to_string(), "Deployment web");
+        assert_eq!(of_pod.short(), "deploy/web");
+        for (name, owns) in [
+            ("deploy/web", true),
+            ("rs/web-7d9f", true),
+            ("rs/web", false),
+        ] {
+            assert_eq!(Workload::parse(name).unwrap().owns(&pod), owns, "{name}");
+        }
+        pod.metadata.owner_references = owner("Job").unwrap();
+        assert_eq!(Workload::of(&pod).unwrap().to_string(), "Job web-7d9f");
+        pod.metadata.owner_references = owner("RayCluster").unwrap();
+        assert_eq!(Workload::of(&pod), None);
+        assert_eq!(display_owner((&pod).into()).unwrap(), "RayCluster web-7d9f");
+    }
+}

@@ -1,0 +1,160 @@
+//! Invariant 10 (liveness): the required final state once faults have stopped and the controller
+//! has had time to converge.
+//!
+//! The other invariants are safety properties that hold at every revision; this one can only be
+//! checked at the end of a run. A waiting request is reported only if nothing explains the wait: it
+//! fits, and no waiting request that shares a limit is ahead of it. Namespaces selected by label
+//! are skipped, because histories do not include namespace labels.
+
+use super::assumptions::Assumptions;
+use super::candidate::{Candidate, Claimant};
+use super::checker::Report;
+use super::claim::Phase;
+use super::cluster_state::ClusterState;
+use super::evidence::{End, has_ended, was_released};
+use super::limit::{Limit, Mode};
+use super::request::Entry;
+use super::version::{History, Kind, ObjectRef};
+use super::violation::{Invariant, Violation};
+use super::waiters::{LEASES_MAX, grantable};
+
+/// How late a controller may be when it handles a claim, in seconds.
+const OVERDUE_SECONDS: i64 = 10;
+
+/// Judges the end of a history: no ended holder is counted, each live one is, and no request waits for free slots.
+#[must_use]
+pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Violation> {
+    let mut world = ClusterState::default();
+    for version in history.versions() {
+        world.take(version);
+    }
+    let mut report = Report::new(assumptions);
+    report.revision = history.revision();
+    for (place, at) in &world.places {
+        let Some(limit) = at.current.as_deref().filter(|limit| counts(limit)) else {
+            continue;
+        };
+        let mut add = |message| report.add(Invariant::Quiescence, place, message);
+        leftovers(&world, place, limit)
+            .into_iter()
+            .for_each(&mut add);
+        forgotten(&world, place, limit)
+            .into_iter()
+            .for_each(&mut add);
+        if !limit.status.fenced && limit.status.adopted.len() < LEASES_MAX {
+            add("it has not ended its recount".into());
+        }
+    }
+    let read = history.read_seconds();
+    let now = read.map_or(world.now, |it| it.saturating_mul(1000));
+    for claimant in world.claims.values() {
+        if let Some(message) = overdue(claimant, now, assumptions) {
+            let claim = &claimant.last;
+            let place = ObjectRef::new(Kind::Claim, claim.namespace.clone(), claim.name.clone());
+            report.add(Invariant::Quiescence, &place, message);
+        }
+    }
+    for (place, message) in grantable(&world) {
+        report.add(Invariant::Quiescence, &place, message);
+    }
+    report.violations
+}
+
+/// Whether a limit has holders of its own, and has to count them.
+fn counts(limit: &Limit) -> bool {
+    limit.family_label.is_none() && limit.mode != Mode::Disabled
+}
+
+/// Entries of holders that have ended, or of attempts that were given up.
+fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
+    let told = |entry: &Entry| match world.candidate(&entry.uid) {
+        None => Some("which never existed"),
+        Some(holder) if is_over(holder, limit) => Some("which has ended"),
+        Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
+            Some("which is gone or was revoked")
+        }
+        Some(_) if was_released(world, place, limit, &entry.uid) => {
+            Some("which an operator released")
+        }
+        Some(holder) if gave_up(holder, entry) => Some("whose request gave that attempt up"),
+        Some(_) => None,
+    };
+    let entries = limit.status.entries();
+    entries
+        .filter_map(|entry| {
+            Some(format!(
+                "it still has a lease of {}, {}",
+                entry.holder(),
+                told(entry)?
+            ))
+        })
+        .collect()
+}
+
+/// Whether the holder does not need its lease any more.
+fn is_over(holder: Candidate<'_>, limit: &Limit) -> bool {
+    match holder {
+        Candidate::Pod(pod) => has_ended(pod, limit),
+        Candidate::Claim(claim) => {
+            claim.last.release
+                || matches!(
+                    claim.last.phase,
+                    Phase::Denied | Phase::TimedOut | Phase::Released
+                )
+        }
+    }
+}
+
+/// Whether the holder waits, and its attempt is later than that of the entry.
+fn gave_up(holder: Candidate<'_>, entry: &Entry) -> bool {
+    let (waits, attempt) = match holder {
+        Candidate::Pod(pod) => (pod.last.gated, pod.last.attempt),
+        Candidate::Claim(claim) => (claim.last.phase == Phase::Pending, claim.last.attempt),
+    };
+    waits && attempt.is_some_and(|it| it > entry.attempt)
+}
+
+/// Live holders that the limit does not count, although their own record names it.
+fn forgotten(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
+    let lives = |holder: Candidate<'_>| match holder {
+        Candidate::Pod(pod) => {
+            !pod.last.gated && !pod.gone && !pod.last.is_terminal() && pod.end == End::Live
+        }
+        Candidate::Claim(claim) => claim.holds(),
+    };
+    let uncounted = world.candidates().filter(|(uid, holder)| {
+        let lease = holder.record().and_then(|it| it.lease_on(place));
+        lives(*holder)
+            && limit.serves(place, holder.namespace())
+            && lease.is_some_and(|it| !it.rate)
+            && limit.status.entry(uid).is_none()
+            && !was_released(world, place, limit, uid)
+    });
+    uncounted
+        .map(|(uid, _)| {
+            format!("it does not count {uid}, which runs with a record of a lease here")
+        })
+        .collect()
+}
+
+/// What is wrong with a claim that a controller should have revoked, released or deleted by now.
+fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<String> {
+    let claim = &claimant.last;
+    if claimant.gone {
+        return None;
+    }
+    if claim.release && !claim.phase.is_final() {
+        return Some("its holder released it, and it is neither gone nor Released".into());
+    }
+    let since = |moment: i64| now.saturating_sub(moment) / 1000;
+    let silent = since(claimant.renewed_at);
+    if claimant.holds() && !claim.follows_pod && claimant.renewed_at > 0 {
+        let most = claim.expiry_ms() / 1000 + OVERDUE_SECONDS;
+        return (silent > most)
+            .then(|| format!("it was not renewed for {silent} s, and is Granted still"));
+    }
+    let ended = since(claimant.ended_at.filter(|it| *it > 0)?);
+    let most = assumptions.ended_claims_seconds() + OVERDUE_SECONDS;
+    (claim.phase.is_final() && ended > most)
+        .then(|| format!("it ended {ended} s ago, and is kept still"))
+}

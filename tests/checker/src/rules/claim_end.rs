@@ -1,0 +1,103 @@
+//! Invariant 4 for claims: the conditions under which a claim's lease may be removed.
+//!
+//! A waiting claim must abandon its attempt first. A granted claim either releases its slots
+//! (`release`) or loses them through a durable `Revoked`. If the holder may be unaware of the
+//! revocation, or the claim is deleted, the slots stay reserved until no holder can still consider
+//! its lease valid. Server timestamps are never later than the real time, so a reported lease
+//! really was removed too early.
+
+use crate::candidate::Claimant;
+use crate::change::LimitChange;
+use crate::claim::Phase;
+use crate::cluster_state::ClusterState;
+use crate::evidence::was_released;
+use crate::limit::Limit;
+use crate::request::Entry;
+
+/// What is wrong with the removal of a claim's entry.
+pub(super) fn claim_loss(
+    world: &ClusterState,
+    change: &LimitChange,
+    new: &Limit,
+    entry: &Entry,
+    claimant: &Claimant,
+) -> Option<String> {
+    let claim = &claimant.last;
+    let by_word = was_released(world, &change.place, new, &entry.uid);
+    if entry.rate || claim.release && claim.phase != Phase::Pending {
+        return None;
+    }
+    let is_void = claim.record().is_some_and(|record| {
+        record.lease_on(&change.place).is_none() && entry.attempt < record.attempt
+    });
+    match claim.phase {
+        Phase::Denied | Phase::TimedOut | Phase::Released => None,
+        Phase::Granted | Phase::Revoked if is_void => None,
+        Phase::Pending => {
+            let stands = claim.attempt.is_none_or(|it| it <= entry.attempt);
+            (stands && !claimant.gone && !by_word).then(|| {
+                let attempt = entry.attempt;
+                format!(
+                    "the lease of claim {} for {attempt} went, and that attempt may still be granted",
+                    entry.holder()
+                )
+            })
+        }
+        Phase::Granted | Phase::Unknown if !claimant.gone => Some(format!(
+            "the lease of claim {} went while it is {:?}, neither released nor revoked",
+            entry.holder(),
+            claim.phase
+        )),
+        Phase::Granted | Phase::Unknown | Phase::Revoked if by_word => None,
+        Phase::Granted | Phase::Unknown => too_early(
+            world,
+            claimant.gone_at,
+            linger_ms(entry, claimant),
+            "its object went",
+            entry,
+        ),
+        Phase::Revoked if claim.ran_out() => {
+            // The entry says how long it stays: the lease, and the lock delay
+            // of its limit. The lease is over, so only the delay is left.
+            let delay = linger_ms(entry, claimant).saturating_sub(claim.expiry_ms());
+            too_early(
+                world,
+                claimant.revoked_at,
+                delay,
+                "its lease ran out",
+                entry,
+            )
+        }
+        Phase::Revoked => too_early(
+            world,
+            claimant.revoked_at,
+            linger_ms(entry, claimant),
+            "it was revoked by force",
+            entry,
+        ),
+    }
+}
+
+/// How long a lease stays when its holder may not know of its loss, in milliseconds.
+fn linger_ms(entry: &Entry, claimant: &Claimant) -> i64 {
+    let written = entry.linger_seconds.map(|it| it.saturating_mul(1000));
+    written.unwrap_or_else(|| claimant.last.linger_ms())
+}
+
+/// Reports a lease that was removed sooner than `at_least_ms` after `since`.
+fn too_early(
+    world: &ClusterState,
+    since: Option<i64>,
+    at_least_ms: i64,
+    what: &str,
+    entry: &Entry,
+) -> Option<String> {
+    let since = since.filter(|it| *it > 0)?;
+    let passed = world.passed_ms(since);
+    (passed < world.at_least(at_least_ms)).then(|| {
+        format!(
+            "the lease of claim {} went {passed} ms after {what}, and its holder may believe for {at_least_ms} ms",
+            entry.holder()
+        )
+    })
+}

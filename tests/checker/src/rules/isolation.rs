@@ -1,0 +1,54 @@
+//! Invariant 15: a limit or lock grants nothing to a namespace it does not serve, and no namespace
+//! exceeds its share.
+//!
+//! Limits that select namespaces by label are skipped, because histories do not include namespace
+//! labels.
+
+use super::Rule;
+use crate::change::{Change, LimitChange};
+use crate::checker::Report;
+use crate::cluster_state::ClusterState;
+use crate::limit::Limit;
+use crate::violation::Invariant;
+
+/// Judges the holders that a write adds, both new ones and those that a recount found.
+pub(super) struct Isolation;
+
+impl Rule for Isolation {
+    fn check(&mut self, _: &ClusterState, change: &Change, report: &mut Report<'_>) {
+        let Change::Limit(change) = change else {
+            return;
+        };
+        let Some(new) = &change.new else { return };
+        let old = change.old.as_deref();
+        for entry in new.status.entries() {
+            let was_there = old.is_some_and(|old| old.status.entry(&entry.uid).is_some());
+            let namespace = entry.namespace.as_deref();
+            let serves = namespace.is_none_or(|it| new.may_serve(&change.place, it));
+            if !was_there && !serves {
+                let holder = entry.holder();
+                let message = format!("{holder} was added, and its namespace is not served");
+                report.add(Invariant::Isolation, &change.place, message);
+            }
+        }
+        if let Some(message) = over_share(change, new) {
+            report.add(Invariant::Isolation, &change.place, message);
+        }
+    }
+}
+
+/// Reports a namespace that was given more than `maxSlotsPerNamespace`.
+/// A recount counts all running pods, whatever the share.
+fn over_share(change: &LimitChange, new: &Limit) -> Option<String> {
+    let most = new.namespace_max?;
+    let mut granted = change.fresh.iter().map(|it| &it.namespace);
+    let over = granted.find(|namespace| {
+        let held = new.status.entries().filter(|it| !it.rate);
+        let theirs = held.filter(|it| it.namespace == **namespace);
+        theirs.map(|it| it.amount.slots()).sum::<i64>() > most
+    });
+    let namespace = over?.as_deref().unwrap_or_default();
+    Some(format!(
+        "namespace {namespace} was given more than {most} slots"
+    ))
+}

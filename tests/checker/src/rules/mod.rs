@@ -1,0 +1,50 @@
+//! The checker's rules: one module per invariant, or per pair of invariants that read the same
+//! lists.
+//!
+//! A rule receives a change and the cluster state after it. It reports violations and modifies
+//! neither.
+
+mod batch;
+mod capacity;
+mod claim_end;
+mod claim_lifecycle;
+mod epoch;
+mod isolation;
+mod once;
+mod open_gate;
+mod physical;
+mod rate;
+mod recount;
+mod release;
+mod token;
+
+use super::change::Change;
+use super::checker::Report;
+use super::cluster_state::ClusterState;
+use super::scope::Scope;
+
+pub(super) use physical::running;
+
+/// One rule, with what it remembers.
+pub(super) trait Rule {
+    /// Judges a write; `world` is the cluster after it.
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>);
+}
+
+/// All rules that hold at every revision.
+pub(super) fn all(scope: &Scope) -> Vec<Box<dyn Rule>> {
+    vec![
+        Box::new(capacity::Capacity::default()),
+        Box::new(open_gate::OpenGate::new(scope)),
+        Box::new(release::Release::new(scope)),
+        Box::new(token::Token),
+        Box::new(once::Once::default()),
+        Box::new(physical::Physical),
+        Box::new(recount::Recount),
+        Box::new(isolation::Isolation),
+        Box::new(batch::BatchChain),
+        Box::new(epoch::Epoch),
+        Box::new(claim_lifecycle::ClaimLifecycle),
+        Box::new(rate::Rate::default()),
+    ]
+}

@@ -1,0 +1,76 @@
+//! Tests a command that runs as another user, as with `sudo`: `sluice` cannot stop the command, and
+//! must report that.
+//!
+//! As root, `sluice` drops the capability to signal other users, and `setpriv` replaces `sudo`. An
+//! unprivileged user cannot start a process as another user, so `other_user.c` makes `kill` fail as
+//! the kernel would.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use super::holder_of;
+use super::run::{Running, UNTIL_GO, lives, under};
+use crate::support::tools::ended;
+use crate::support::{World, repository};
+
+/// Longest time from the loss of the slots until `sluice` would have killed the command.
+const GRACE: Duration = Duration::from_secs(6);
+
+/// Compiles `other_user.c` into `directory`, and returns a command prefix that preloads it.
+fn preload_prefix(directory: &Path) -> String {
+    let library = directory.join("other_user.so");
+    let mut cc = Command::new("cc");
+    cc.args(["-shared", "-fPIC", "-o"]).arg(&library);
+    let (code, _, stderr) = ended(cc.arg(repository().join("tests/it/cli/other_user.c")));
+    assert_eq!(code, Some(0), "{stderr}");
+    format!("env 'LD_PRELOAD={}'", library.display())
+}
+
+#[tokio::test]
+async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
+    let world = World::with_limit("cli-run-sudo", "gpu", 1).await;
+    let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
+    let directory = tempfile::tempdir().unwrap();
+    let (limited, sudo) = match is_root {
+        true => (
+            "setpriv --inh-caps=-kill --bounding-set=-kill".to_owned(),
+            "setpriv --reuid=65534 --regid=65534 --clear-groups",
+        ),
+        false => (
+            preload_prefix(directory.path()),
+            "env SLUICE_TEST_OTHER_USER=1",
+        ),
+    };
+    let sluice = under(&limited, &world.sluice_here("run --slots gpu"));
+    let script =
+        format!("chmod 777 .; exec {sudo} sh -c 'trap : TERM; echo $$ > pid; {UNTIL_GO}; exit 5'");
+    let running = Running::begin(sluice, &script);
+    let pid = running.wrote(&world, "pid").await;
+    running.says(&world, "cannot be stopped by Sluice").await;
+    let claim = holder_of(&world, "gpu");
+    world.sluice(&format!(
+        "release gpu --holder {claim} --reason drill --force"
+    ));
+    running.says(&world, "but process").await;
+    let since = Instant::now();
+    world
+        .eventually("the time at which others are killed", async || {
+            since.elapsed() > GRACE
+        })
+        .await;
+    assert!(lives(&pid));
+    let (status, _, said) = running.go();
+    assert_eq!(status.code(), Some(122), "{said}");
+    let last = said.lines().last().unwrap();
+    assert!(last.contains("was not stopped"), "{said}");
+    for wrong in [
+        "the command is being stopped",
+        "the command was stopped",
+        "was killed",
+    ] {
+        assert!(!said.contains(wrong), "{said}");
+    }
+    world.finish().await;
+}

@@ -1,0 +1,360 @@
+//! User actions: creating, editing and deleting objects, and running kubectl.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
+use kube::core::GroupVersionKind;
+use kube::{Api, ResourceExt as _};
+use serde_json::{Value, json};
+use sluice::api::{ConcurrencyLimit, Lock};
+use sluice_checker::{Kind, ObjectRef};
+use sluice_testenv::RUN_FOR;
+
+use super::pod::PodBuilder;
+use super::tools::{ended, words};
+use super::world::Space;
+use crate::support::SLUICE;
+
+/// Kinds of manifests in tests that belong to no namespace.
+const CLUSTER_KINDS: [&str; 7] = [
+    "CustomResourceDefinition",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionPolicyBinding",
+    "MutatingWebhookConfiguration",
+    "PriorityClass",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionPolicyBinding",
+];
+
+impl Space {
+    /// Begins a pod that waits with our gate.
+    pub(crate) fn pod(&self, name: &str) -> PodBuilder<'_> {
+        PodBuilder::new(self, name)
+    }
+
+    /// A pod that asks for nothing and runs, as a program in its container `main` knows it.
+    pub(crate) async fn pod_of_program(&self, name: &str) -> sluice::client::Pod {
+        self.pod(name).ungated().create().await;
+        let uid = self.running(name).await.uid().unwrap();
+        sluice::client::Pod::new(name, uid, "main")
+    }
+
+    /// Creates a limit with this many slots, and waits until it grants.
+    pub(crate) async fn limit(&self, name: &str, slots: i32) {
+        self.granting(name, json!({"slots": slots})).await;
+    }
+
+    /// Creates a pod that asks for these slots, and waits until it has them.
+    pub(crate) async fn holder(&self, name: &str, slots: &str) -> Pod {
+        self.pod(name).slots(slots).create().await;
+        self.granted(name).await
+    }
+
+    /// Creates a limit, and waits until it grants.
+    pub(crate) async fn granting(&self, name: &str, spec: Value) {
+        self.limit_with(name, spec).await;
+        self.fenced(name).await;
+    }
+
+    /// Creates a limit.
+    pub(crate) async fn limit_with(&self, name: &str, spec: Value) {
+        self.create_limit(&ApiResource::erase::<ConcurrencyLimit>(&()), name, spec)
+            .await;
+    }
+
+    /// Creates a family whose workers have this many slots each.
+    pub(crate) async fn family(&self, name: &str, slots: i32) {
+        let spec = json!({"slots": slots, "perWorker": {}});
+        self.limit_with(name, spec).await;
+    }
+
+    /// Creates a lock, and waits until it grants.
+    pub(crate) async fn lock(&self, name: &str) {
+        self.lock_with(name, json!({})).await;
+        self.lock_is(name, "fenced", super::limit::Limit::is_fenced)
+            .await;
+    }
+
+    /// Creates a lock.
+    pub(crate) async fn lock_with(&self, name: &str, spec: Value) {
+        self.create_limit(&ApiResource::erase::<Lock>(&()), name, spec)
+            .await;
+    }
+
+    async fn create_limit(&self, resource: &ApiResource, name: &str, spec: Value) {
+        let object = DynamicObject::new(name, resource).data(json!({"spec": spec}));
+        let objects = self.objects(resource);
+        let created = objects.create(&PostParams::default(), &object).await;
+        created.unwrap();
+    }
+
+    /// A limit `gpu` of one slot, which pod `a` runs with and pod `b` waits for.
+    pub(crate) async fn one_runs_one_waits(&self) {
+        self.limit("gpu", 1).await;
+        self.pod("a").slots("gpu").create().await;
+        self.running("a").await;
+        self.pod("b").slots("gpu").create().await;
+        self.waiting("gpu", 1).await;
+    }
+
+    /// Changes the spec of a limit.
+    pub(crate) async fn edit_limit(&self, name: &str, spec: Value) {
+        self.patch_limit(name, json!({"spec": spec})).await;
+    }
+
+    /// Changes a limit by a merge patch; gives the new resourceVersion.
+    pub(crate) async fn patch_limit(&self, name: &str, patch: Value) -> i64 {
+        self.try_patch_limit(name, patch).await.unwrap()
+    }
+
+    /// Tries to change a limit by a merge patch.
+    pub(crate) async fn try_patch_limit(&self, name: &str, patch: Value) -> kube::Result<i64> {
+        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        let patched = self.limits().patch(name, &params, &patch).await?;
+        Ok(revision(&patched))
+    }
+
+    /// Changes the status of a limit by a merge patch, as only the controller should; gives the resourceVersion.
+    pub(crate) async fn patch_limit_status(&self, name: &str, status: Value) -> i64 {
+        self.try_patch_limit_status(name, status).await.unwrap()
+    }
+
+    /// Tries to change the status of a limit.
+    pub(crate) async fn try_patch_limit_status(
+        &self,
+        name: &str,
+        status: Value,
+    ) -> kube::Result<i64> {
+        let (params, patch) = (PatchParams::default(), json!({"status": status}));
+        let patch = Patch::Merge(patch);
+        let patched = self.limits().patch_status(name, &params, &patch).await?;
+        Ok(revision(&patched))
+    }
+
+    /// Changes the leases of a limit as only a controller may: in a batch of its own. Gives the resourceVersion.
+    pub(crate) async fn forge_leases(&self, name: &str, leases: Value) -> i64 {
+        let last = self.limit_now(name).await.status()["batch"].clone();
+        let status = json!({"leases": leases, "previousBatch": last, "batch": "by-hand"});
+        self.patch_limit_status(name, status).await
+    }
+
+    /// Changes the spec of a lock.
+    pub(crate) async fn edit_lock(&self, name: &str, spec: Value) {
+        let patch = Patch::Merge(json!({"spec": spec}));
+        let patched = self
+            .locks()
+            .patch(name, &PatchParams::default(), &patch)
+            .await;
+        patched.unwrap();
+    }
+
+    /// Removes a part of the schema of limits' specs from their CRD, as an older version has it.
+    pub(crate) fn remove_from_crd(&self, part: &str) {
+        let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
+        let older = json!([{"op": "remove", "path": format!("{spec}/{part}")}]);
+        let crd = "concurrencylimits.sluice.dev";
+        self.kubectl(&format!("patch crd {crd} --type=json -p '{older}'"));
+    }
+
+    /// Deletes a limit.
+    pub(crate) async fn delete_limit(&self, name: &str) {
+        let deleted = self.limits().delete(name, &DeleteParams::default()).await;
+        deleted.unwrap();
+    }
+
+    /// Applies a manifest of one or more documents.
+    pub(crate) async fn apply(&self, yaml: &str) {
+        for document in yaml.split("\n---\n") {
+            let object: DynamicObject = serde_yaml::from_str(document).unwrap();
+            self.apply_object(object).await;
+        }
+    }
+
+    /// Applies an object.
+    pub(crate) async fn apply_json(&self, object: Value) {
+        self.apply_object(serde_json::from_value(object).unwrap())
+            .await;
+    }
+
+    async fn apply_object(&self, object: DynamicObject) {
+        let types = object.types.clone().unwrap();
+        let kind = GroupVersionKind::try_from(&types).unwrap();
+        let resource = ApiResource::from_gvk(&kind);
+        let api: Api<DynamicObject> = match types.kind.as_str() {
+            kind if CLUSTER_KINDS.contains(&kind) => Api::all_with(self.client(), &resource),
+            _ => self.objects(&resource),
+        };
+        let manager = PatchParams::apply("sluice-tests").force();
+        let name = object.name_any();
+        if let Err(error) = api.patch(&name, &manager, &Patch::Apply(&object)).await {
+            self.fail(&format!("{} {name} was refused: {error}", types.kind));
+        }
+    }
+
+    /// A user who has these rights in this namespace, and no other; gives the kubeconfig.
+    pub(crate) async fn user_who_may(&self, rules: Value) -> PathBuf {
+        const GROUP: &str = "rbac.authorization.k8s.io";
+        let (version, user) = (format!("{GROUP}/v1"), format!("{}-user", self.namespace()));
+        let metadata = json!({"name": user});
+        self.apply_json(json!({
+            "apiVersion": version, "kind": "Role", "metadata": metadata, "rules": rules,
+        }))
+        .await;
+        self.apply_json(json!({
+            "apiVersion": version, "kind": "RoleBinding", "metadata": metadata,
+            "roleRef": {"apiGroup": GROUP, "kind": "Role", "name": user},
+            "subjects": [{"apiGroup": GROUP, "kind": "User", "name": user}],
+        }))
+        .await;
+        self.plane().kubeconfig_as(&user, &[]).unwrap()
+    }
+
+    /// Whether the server would take an object of our kinds if it were created now.
+    pub(crate) async fn may_create(&self, object: Value) -> bool {
+        let object: DynamicObject = serde_json::from_value(object).unwrap();
+        let kind = GroupVersionKind::try_from(object.types.as_ref().unwrap()).unwrap();
+        let objects = self.objects(&ApiResource::from_gvk(&kind));
+        objects.create(&dry_run(), &object).await.is_ok()
+    }
+
+    /// Creates a Job of this many pods, which all run in parallel.
+    pub(crate) async fn job(&self, name: &str, pods: u32, pod: PodBuilder<'_>) {
+        let job = json!({
+            "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name},
+            "spec": {"completions": pods, "parallelism": pods, "template": pod.template()},
+        });
+        self.apply_json(job).await;
+    }
+
+    /// Creates a Deployment whose pods are made of this and have the label `app`.
+    pub(crate) async fn deployment(&self, name: &str, replicas: u32, pod: PodBuilder<'_>) {
+        let mut template = pod.label("app", name).template();
+        template["spec"]["restartPolicy"] = "Always".into();
+        self.apply_json(json!({
+            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
+            "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template},
+        }))
+        .await;
+    }
+
+    /// Creates a priority class, and gives its name; such classes belong to no namespace.
+    pub(crate) async fn priority_class(&self, name: &str, value: i32) -> String {
+        let name = format!("{}-{name}", self.namespace());
+        let class = json!({
+            "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
+            "value": value, "preemptionPolicy": "Never",
+        });
+        self.apply_json(class).await;
+        name
+    }
+
+    /// Changes a pod by a merge patch; gives the new resourceVersion.
+    pub(crate) async fn edit(&self, pod: &str, patch: Value) -> i64 {
+        let (params, patch) = (PatchParams::default(), Patch::Merge(patch));
+        revision(&self.pods().patch(pod, &params, &patch).await.unwrap())
+    }
+
+    /// Sets an annotation of a pod, or removes it.
+    pub(crate) async fn annotate(&self, pod: &str, name: &str, value: Option<&str>) -> i64 {
+        self.edit(pod, json!({"metadata": {"annotations": {(name): value}}}))
+            .await
+    }
+
+    /// Removes all gates of a pod but these.
+    pub(crate) async fn keep_gates(&self, pod: &str, gates: &[&str]) -> i64 {
+        let gates: Vec<Value> = gates.iter().map(|gate| json!({"name": gate})).collect();
+        self.edit(pod, json!({"spec": {"schedulingGates": gates}}))
+            .await
+    }
+
+    /// Lets a pod end by itself: as Succeeded, or as Failed if it was created with [`PodBuilder::fails`].
+    pub(crate) async fn end(&self, pod: &str) {
+        self.annotate(pod, RUN_FOR, Some("0s")).await;
+    }
+
+    /// Deletes a pod.
+    pub(crate) async fn delete(&self, pod: &str) {
+        let deleted = self.pods().delete(pod, &DeleteParams::default()).await;
+        deleted.unwrap();
+    }
+
+    /// Waits until pods that are created now are younger than this one by their timestamps, which are whole seconds.
+    pub(crate) async fn a_second_after(&self, pod: &Pod) {
+        let created = pod.creation_timestamp().unwrap().0;
+        self.eventually(
+            &format!("the second after {}", pod.name_any()),
+            async || Timestamp::now().as_second() > created.as_second(),
+        )
+        .await;
+    }
+
+    /// Runs kubectl in this namespace with such a [line](words), and gives what it prints.
+    pub(crate) fn kubectl(&self, line: &str) -> String {
+        // A discovery cache from before our CRDs were installed does not know our kinds.
+        let cache = self.plane().directory().join("kubectl");
+        let cache = format!("--cache-dir={}", cache.display());
+        let all = [&["-n", self.namespace(), &cache], &*words(line)].concat();
+        let (code, printed, complaint) = ended(&mut self.plane().kubectl(&all).unwrap());
+        if code != Some(0) {
+            self.fail(&format!("kubectl {line}: {complaint}"));
+        }
+        printed
+    }
+
+    /// Runs `sluice` as an admin who has only a kubeconfig, and gives what it prints.
+    pub(crate) fn sluice(&self, line: &str) -> String {
+        let (code, printed, complaint) = ended(&mut self.sluice_here(line));
+        if code != Some(0) {
+            self.fail(&format!("sluice {line}: {complaint}"));
+        }
+        printed
+    }
+
+    /// Runs `sluice`, which has to fail, and gives what it complains of.
+    pub(crate) fn sluice_fails(&self, line: &str) -> String {
+        let (code, _, complaint) = ended(&mut self.sluice_here(line));
+        if code == Some(0) {
+            self.fail(&format!("sluice {line} did not fail"));
+        }
+        complaint
+    }
+
+    /// `sluice` in this namespace, unless it is for all of them.
+    pub(crate) fn sluice_here(&self, line: &str) -> Command {
+        let mut command = self.sluice_command(line);
+        if !words(line).contains(&"--all") {
+            command.args(["--namespace", self.namespace()]);
+        }
+        command
+    }
+
+    /// `sluice` with these arguments and nothing else than the admin's kubeconfig.
+    pub(crate) fn sluice_command(&self, line: &str) -> Command {
+        let mut command = Command::new(&*SLUICE);
+        command
+            .args(words(line))
+            .env("KUBECONFIG", self.plane().kubeconfig());
+        command
+    }
+
+    /// Names a pod of this namespace to the checker.
+    pub(crate) fn pod_ref(&self, name: &str) -> ObjectRef {
+        ObjectRef::new(Kind::Pod, self.namespace(), name)
+    }
+}
+
+/// The parameters of a dry run, in which the server only answers how it would create the object.
+pub(crate) fn dry_run() -> PostParams {
+    PostParams {
+        dry_run: true,
+        ..PostParams::default()
+    }
+}
+
+/// The revision in etcd of the write that gave this object.
+pub(crate) fn revision(object: &impl kube::ResourceExt) -> i64 {
+    object.resource_version().unwrap().parse().unwrap()
+}

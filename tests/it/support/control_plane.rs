@@ -1,0 +1,108 @@
+//! The control plane for a test: either shared by the whole process, or dedicated.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::{Api, Client};
+use sluice::api::{ConcurrencyLimit, Lock, SlotClaim};
+use sluice_checker::Scope;
+use sluice_testenv::history::Recording;
+use sluice_testenv::{ControlPlane, FakeNodes};
+use tokio::sync::OnceCell;
+
+use super::{PATIENCE_SECONDS, POLL_MILLIS};
+use crate::support::repository;
+
+/// The nodes of the shared control plane, which serves our kinds when they are known.
+static SHARED_NODES: OnceCell<Recording> = OnceCell::const_new();
+
+/// Our kinds.
+fn ours() -> [ApiResource; 3] {
+    [
+        ApiResource::erase::<ConcurrencyLimit>(&()),
+        ApiResource::erase::<Lock>(&()),
+        ApiResource::erase::<SlotClaim>(&()),
+    ]
+}
+
+/// A control plane with our CRDs.
+#[derive(Clone)]
+pub(crate) enum TestCluster {
+    /// That of this process, with nodes.
+    Shared(&'static ControlPlane, &'static FakeNodes),
+    /// One that ends with the last world on it; nodes where pods are to run.
+    Own(Rc<(ControlPlane, Option<FakeNodes>)>),
+}
+
+impl TestCluster {
+    pub(super) async fn shared() -> Self {
+        let (plane, nodes) = ControlPlane::shared_with_nodes().await;
+        SHARED_NODES
+            .get_or_init(async || {
+                install_crds(&plane.client()).await;
+                let mut nodes = Recording::new(&plane.etcd_url(), Scope::namespaces([""; 0]));
+                nodes.catch_up().await.unwrap();
+                nodes
+            })
+            .await;
+        Self::Shared(plane, nodes)
+    }
+
+    /// A history of new namespaces that need not be read from the beginning, if this is the control plane of all tests.
+    pub(super) async fn recording(&self, namespaces: Scope) -> Option<Recording> {
+        let Self::Shared(plane, _) = self else {
+            return None;
+        };
+        let revision = plane.revision().await.unwrap();
+        Some(SHARED_NODES.get()?.of_new(namespaces, revision))
+    }
+
+    pub(crate) fn plane(&self) -> &ControlPlane {
+        match self {
+            Self::Shared(plane, _) => plane,
+            Self::Own(own) => &own.0,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> &FakeNodes {
+        match self {
+            Self::Shared(_, nodes) => nodes,
+            Self::Own(own) => own.1.as_ref().unwrap(),
+        }
+    }
+}
+
+/// Installs the checked-in CRDs, and waits until the server serves them.
+pub(crate) async fn install_crds(client: &Client) {
+    let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
+    let manager = PatchParams::apply("sluice-tests").force();
+    for resource in ours() {
+        let file = repository()
+            .join("crds")
+            .join(format!("{}.yaml", resource.plural));
+        let crd: CustomResourceDefinition =
+            serde_yaml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let name = crd.metadata.name.clone().unwrap();
+        crds.patch(&name, &manager, &Patch::Apply(&crd))
+            .await
+            .unwrap();
+    }
+    ours_are_served(client).await;
+}
+
+/// Waits until the server serves our kinds: what is new to it, or to its new process, it does not for a moment.
+pub(crate) async fn ours_are_served(client: &Client) {
+    for resource in ours() {
+        let objects: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
+        let served = async {
+            while objects.list(&ListParams::default().limit(1)).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(POLL_MILLIS)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(PATIENCE_SECONDS), served)
+            .await
+            .unwrap();
+    }
+}

@@ -1,0 +1,258 @@
+//! Seeded bugs in which a controller overlooks some state. The transport hides that state in the
+//! objects it delivers.
+
+use sluice::controller::transport::Object;
+use sluice::ledger::{
+    Admits, Amount, Ask, ClaimPhase, Containers, Decay, LeaseTerms, Mode, Order, PodPhase,
+    Progress, ReleasePolicy, Sharing, Span,
+};
+
+use super::Bug;
+use super::mutation::{IDENTITY, Mutation, claim, request, spec, status, untested, written};
+
+/// Longer than any run lasts.
+const NEVER: Span = Span::seconds(1_000_000_000);
+/// What a kubelet says when all containers have ended.
+const PROVEN: Progress = Progress {
+    phase: PodPhase::Terminal,
+    containers: Containers::AllTerminated,
+    by_pod_gc: false,
+};
+
+const fn sees(name: &'static str, shows: fn(&mut Object, &super::memory::Memory)) -> Bug {
+    let lie = Mutation { shows, ..IDENTITY };
+    Bug {
+        name,
+        mutation: lie,
+    }
+}
+
+/// All bugs of this file.
+pub(super) const BUGS: &[Bug] = &[
+    // Of limits and locks.
+    sees("PresumedAtOnce", |object, _| {
+        spec(object, |spec| {
+            if let ReleasePolicy::Presumed { settle } = &mut spec.release {
+                *settle = Span(0);
+            }
+        });
+    }),
+    sees("ConfirmedByTime", |object, _| {
+        spec(object, |spec| {
+            if spec.release == ReleasePolicy::Confirmed {
+                let settle = Span::seconds(15);
+                spec.release = ReleasePolicy::Presumed { settle };
+            }
+        });
+    }),
+    sees("IgnoresNamespaces", |object, _| {
+        spec(object, |spec| spec.admits = Admits::All);
+    }),
+    sees("GrantBeyondCapacity", |object, _| {
+        spec(object, |spec| {
+            spec.capacity = spec.capacity.saturating_add(1)
+        });
+    }),
+    sees("NoReservation", |object, _| {
+        spec(object, |spec| {
+            if let Order::Backfill { reserve_after } = &mut spec.order {
+                *reserve_after = NEVER;
+            }
+        });
+    }),
+    sees("StrictIsBackfill", |object, _| {
+        spec(object, |spec| {
+            if spec.order == Order::Strict {
+                let reserve_after = NEVER;
+                spec.order = Order::Backfill { reserve_after };
+            }
+        });
+    }),
+    sees("SharingIgnored", |object, _| {
+        spec(object, |spec| spec.sharing = Sharing::FirstCome);
+    }),
+    sees("TooManyWorkers", |object, _| {
+        spec(object, |spec| {
+            if let Some(family) = &mut spec.family {
+                family.workers_max = 1_000;
+            }
+        });
+    }),
+    sees("TakenWithoutDecay", |object, _| {
+        spec(object, |spec| {
+            let slots = 1;
+            let period = Span::seconds(1);
+            spec.decay.get_or_insert(Decay { slots, period });
+        });
+    }),
+    sees("OperatorIgnored", |object, _| {
+        if let Object::Limit(limit) = object {
+            limit.released.clear();
+        }
+    }),
+    sees("ReportIgnored", |object, _| {
+        if let Object::Limit(limit) = object {
+            limit.outside = None;
+        }
+    }),
+    // The story reports 2 first, and then less.
+    sees("ReportForGood", |object, _| {
+        if let Object::Limit(limit) = object
+            && let Some(outside) = &mut limit.outside
+        {
+            outside.units = outside.units.max(2);
+        }
+    }),
+    sees("NoRecount", |object, _| {
+        status(object, |status| status.fenced = true);
+    }),
+    sees("LevelForgotten", |object, _| {
+        status(object, |status| status.level = None);
+    }),
+    sees("FractionLost", |object, _| {
+        status(object, |status| {
+            if let Some(level) = &mut status.level {
+                let whole = level.parts.checked_div(level.parts_per_slot).unwrap_or(0);
+                level.parts = whole.saturating_mul(level.parts_per_slot);
+            }
+        });
+    }),
+    Bug {
+        name: "OpenWithoutMark",
+        mutation: Mutation {
+            shows: |object, _| {
+                let Object::Limit(limit) = &*object else {
+                    return;
+                };
+                let spec = limit.spec.read();
+                if spec.is_some_and(|spec| spec.mode == Mode::Disabled) {
+                    status(object, |status| {
+                        (status.open, status.fenced) = (true, false)
+                    });
+                }
+            },
+            sends: |call, _| {
+                written(call, |_, status| {
+                    if status.open {
+                        (status.open, status.fenced) = (false, true);
+                    }
+                });
+            },
+            ..IDENTITY
+        },
+    },
+    // Of pods.
+    sees("PriorityIgnored", |object, _| {
+        request(object, |view| view.priority = 0);
+    }),
+    sees("OutdatedWaits", |object, _| {
+        request(object, |view| {
+            if let Ask::Wants(wants) = &mut view.ask {
+                wants.only_latest = None;
+            }
+        });
+    }),
+    sees("IgnoresForeignGates", |object, _| {
+        request(object, |view| view.gates.others = false);
+    }),
+    sees("ReleaseOnDeletionTimestamp", |object, _| {
+        request(object, |view| {
+            if view.deleting && view.claim.is_none() {
+                view.progress = PROVEN;
+            }
+        });
+    }),
+    sees("TerminalIsProof", |object, _| {
+        request(object, |view| {
+            if view.progress.phase == PodPhase::Terminal {
+                view.progress = PROVEN;
+            }
+        });
+    }),
+    sees("LateEditCounts", |object, _| {
+        request(object, |view| {
+            if view.claim.is_none() {
+                view.granted = None;
+            }
+        });
+    }),
+    // Of claims.
+    sees("HoldsWithoutEnd", |object, _| {
+        claim(object, |claim| claim.hold_max = None);
+    }),
+    sees("EveryRevokeIsExpiry", |object, _| {
+        claim(object, |claim| claim.expired = true);
+    }),
+    sees("LockDelayIgnored", |object, _| {
+        claim(object, |claim| {
+            if let Some(terms) = &mut claim.terms {
+                terms.lock_delay = Span(0);
+            }
+        });
+        let mut delay = Span(0);
+        spec(object, |spec| delay = spec.lock_delay);
+        status(object, |status| {
+            for lease in status.leases.iter_mut().chain(&mut status.adopted) {
+                lease.linger = lease.linger.map(|linger| linger.minus(delay));
+            }
+        });
+    }),
+    sees("VanishedClaimFreesAtOnce", |object, memory| {
+        let vanished = memory.has_lost(object);
+        claim(object, |claim| {
+            if vanished || claim.phase == ClaimPhase::Revoked {
+                let (lease, lock_delay) = (Span(0), Span(0));
+                claim.terms = Some(LeaseTerms { lease, lock_delay });
+            }
+        });
+        status(object, |status| {
+            for lease in status.leases.iter_mut().chain(&mut status.adopted) {
+                lease.linger = lease.linger.map(|_| Span(0));
+            }
+        });
+    }),
+    sees("ExpiryWithoutGuard", |object, _| {
+        claim(object, |claim| {
+            if let Some(terms) = &mut claim.terms {
+                // A controller waits for 5 % longer than the lease.
+                terms.lease = Span(terms.lease.0.saturating_mul(10) / 21);
+            }
+        });
+    }),
+    sees("FreesWhatItAsksFor", |object, _| {
+        request(object, |view| {
+            let reuse = view.claim.as_mut().and_then(|claim| claim.reuse.as_mut());
+            let (Some(reuse), Some(granted)) = (reuse, &mut view.granted) else {
+                return;
+            };
+            let (before, left) = (reuse.copies, reuse.usable().max(1));
+            reuse.copies = left;
+            let mut leases = granted.leases.to_vec();
+            for lease in &mut leases {
+                if let Amount::Slots(slots) = &mut lease.amount {
+                    *slots = *slots / before * left;
+                }
+            }
+            granted.leases = leases.into();
+        });
+    }),
+    sees("ReleaseUnheard", |object, _| {
+        claim(object, |claim| claim.release = false);
+    }),
+    Bug {
+        name: "RenewalUnseen",
+        mutation: Mutation {
+            shows: |object, _| claim(object, |claim| claim.seq = 0),
+            sends: |call, _| untested(call, &["/spec/renew/seq"]),
+            ..IDENTITY
+        },
+    },
+    // Of the server's clock.
+    Bug {
+        name: "TokenIgnoresClock",
+        mutation: Mutation {
+            clock: |_| 0,
+            ..IDENTITY
+        },
+    },
+];

@@ -1,0 +1,328 @@
+//! Simulated users and third-party controllers.
+//!
+//! They create, edit and delete pods, and forge any field that no guard protects. Owners of limits
+//! and locks are in [`super::owners`].
+
+use std::collections::BTreeMap;
+
+use sluice::api::names;
+use sluice::ledger::Uid;
+
+use super::owners::furniture;
+use super::persistent_faults::PersistentFault;
+use super::{What, World, abroad, home, nodes};
+use crate::server::{Course, Phase, Pod};
+
+/// The most pods at the same time. If there are so many, people clean up instead of creating another one.
+const PODS_MAX: usize = 60;
+
+/// Slots and locks that pods ask for, as people write them.
+const REQUESTS: [(&str, &str); 25] = [
+    ("gpu", ""),
+    ("gpu=2", ""),
+    ("db", ""),
+    ("gpu, db", ""),
+    ("net=3", ""),
+    ("db, net", ""),
+    ("net", ""),
+    ("fam", ""),
+    ("fam, gpu", ""),
+    ("fam:w2", ""),
+    ("proof", ""),
+    ("proof, db", ""),
+    ("strict", ""),
+    ("strict=2, gpu", ""),
+    ("ns/gpu", ""),
+    ("other/wide", ""),
+    ("other/wide=2, gpu", ""),
+    ("other/teams", ""),
+    ("", "deploy"),
+    ("", "schema:shared"),
+    ("gpu", "schema"),
+    ("db", "deploy, schema:shared"),
+    ("net=2, net", ""),
+    ("api", ""),
+    ("trickle, db", ""),
+];
+
+/// Rates that pods ask for. The last one is never granted, because no slots of `net` come back.
+const RATES: [&str; 6] = ["api", "api=2", "trickle", "api, trickle", "api=3", "net"];
+
+/// Requests that can never be granted, and must not harm others.
+const POISON: [(&str, &str); 4] = [
+    ("gpu=", ""),
+    ("gpu=99", ""),
+    ("GPU", "deploy:both"),
+    ("nobody-made-this", ""),
+];
+
+impl World {
+    /// Creates the objects that are there from the beginning.
+    pub(super) fn furnish(&mut self) {
+        for number in 0..3 {
+            self.server.set_node(&nodes::node_name(number), false);
+        }
+        self.server
+            .set_namespace(&home(), BTreeMap::from([("team".into(), "a".into())]));
+        self.server.set_namespace(&abroad(), BTreeMap::new());
+        for (key, spec) in furniture() {
+            self.server.create_limit(&key, spec);
+        }
+        if self.plan.people_every_ms > 0 {
+            self.create_pod(true);
+            self.create_pod(true);
+        }
+    }
+
+    pub(super) fn users_act(&mut self) {
+        if self.calm || self.plan.people_every_ms == 0 {
+            return;
+        }
+        self.note(7, 0);
+        match self.dice.roll(54) {
+            0..=17 => self.create_pod(false),
+            18 => self.delete_pod(),
+            19 | 20 => self.edit_request(),
+            21 => self.resize(),
+            22 => self.flip_mode(),
+            23 => self.delete_limit(),
+            24 | 25 => self.create_limits(),
+            26 => self.touch(),
+            27 => self.replace_limit(),
+            28 => self.edit_labels(),
+            29 => self.forge(),
+            30 => self.open_gate_by_hand(),
+            31 => self.take_away_foreign_gate(),
+            32 => self.release_by_word(),
+            36 | 37 => self.quarantine(),
+            38 => self.change_decay(),
+            33 => self.change_namespace(),
+            34 => self.meddle_with_family(),
+            35 => self.force_delete(),
+            40..=51 => self.claimants_act(),
+            52 => self.report_outside(),
+            _ => self.clean_up(),
+        }
+        let pause = self.about_ms(self.plan.people_every_ms);
+        self.schedule(pause, What::People);
+    }
+
+    /// What will happen to a new pod on its node.
+    fn some_course(&mut self) -> Course {
+        if !self.plan.has(PersistentFault::Kubelets) {
+            return Course::Plain;
+        }
+        let courses = [
+            Course::Plain,
+            Course::Plain,
+            Course::Init,
+            Course::InitFails,
+            Course::Refused,
+            Course::Debugged,
+        ];
+        self.luck.one_of(&courses)
+    }
+
+    fn some_pod(&mut self, which: impl Fn(&Pod) -> bool) -> Option<Uid> {
+        // Pods of tenants are left out: they take no patch, so slots of others would stay taken for them (`AbortRefused`).
+        let is_tenants = |pod: &Pod| self.tenants().any(|it| it == pod.namespace);
+        let found = self.server.pods_that(|pod| which(pod) && !is_tenants(pod));
+        self.dice.pick(&found).cloned()
+    }
+
+    fn create_pod(&mut self, poison: bool) {
+        let tenants: Vec<_> = self.tenants().collect();
+        let others = self.server.pods().map(|seen| &seen.pod.namespace);
+        if others.filter(|it| !tenants.contains(it)).count() >= PODS_MAX {
+            self.clean_up();
+            return;
+        }
+        self.pods = self.pods.saturating_add(1);
+        let poison = poison || self.dice.one_in(30);
+        let (slots, locks) = if poison {
+            self.dice.one_of(&POISON)
+        } else {
+            self.dice.one_of(&REQUESTS)
+        };
+        let rates = self.some_rates(slots);
+        // Half of the pods with a rate hold no slots. A pod that asks for a rate of `net` never runs, so it must not keep
+        // the limit of a worker from others.
+        let holds = rates.is_empty() || rates != "net" && self.dice.one_in(2);
+        let namespace = if self.dice.one_in(8) {
+            abroad()
+        } else {
+            home()
+        };
+        // Some names are used again.
+        let number = if self.dice.one_in(6) {
+            self.dice.roll(8)
+        } else {
+            100 + self.pods
+        };
+        let mut pod = Pod {
+            created: self.server.clock(),
+            priority: i32::try_from(self.dice.roll(3)).unwrap_or(0),
+            ..Pod::new(namespace, format!("pod-{number}").into())
+        };
+        let asks = [
+            (names::SLOTS, if holds { slots } else { "" }),
+            (names::LOCKS, if holds { locks } else { "" }),
+            (names::RATE_LIMITS, rates),
+        ];
+        for (annotation, text) in asks {
+            if !text.is_empty() {
+                pod.note(annotation, text);
+            }
+        }
+        if !self.dice.one_in(10) {
+            let worker = format!("w{}", 1 + self.dice.roll(3));
+            pod.labels.insert(names::WORKER.to_owned(), worker);
+        }
+        if self.dice.one_in(10) {
+            let timeout = format!("{}s", self.dice.between(2, 60));
+            pod.note(names::TIMEOUT, &timeout);
+            let on_timeout = if self.dice.one_in(3) { "Wait" } else { "Fail" };
+            pod.note(names::ON_TIMEOUT, on_timeout);
+        }
+        if self.dice.one_in(6) {
+            pod.note(names::IF_MISSING, "Ignore");
+        }
+        if self.dice.one_in(15) {
+            pod.gates.push("example.com/other".to_owned());
+        }
+        if self.dice.one_in(12) {
+            pod.finalizers.push("example.com/theirs".to_owned());
+        }
+        pod.course = self.some_course();
+        let past = self.dice.one_in(20);
+        if past {
+            self.reach("people: a pod came past admission");
+        }
+        self.server.create_pod(pod, past);
+    }
+
+    /// Sometimes a rate besides these slots, but of another limit: no pod may both hold slots of a limit and take from it.
+    fn some_rates(&mut self, slots: &str) -> &'static str {
+        let rates = self.dice.one_of(&RATES);
+        let other = !slots.contains("api") && !slots.contains("trickle") && !slots.contains("net");
+        if self.dice.one_in(4) && other {
+            rates
+        } else {
+            ""
+        }
+    }
+
+    fn delete_pod(&mut self) {
+        if let Some(uid) = self.some_pod(|pod| !pod.deleting) {
+            self.server.delete_pod(&uid);
+            self.reach("people: deleted a pod");
+        }
+    }
+
+    fn force_delete(&mut self) {
+        if let Some(uid) = self.some_pod(|pod| pod.phase == Phase::Running) {
+            self.server.force_delete_pod(&uid);
+            self.reach("people: deleted a running pod by force");
+        }
+    }
+
+    /// A user edits a request. Without the mutating policy, an earlier text must not come back (a documented gap), so the
+    /// number of blanks makes each text new.
+    fn edit_request(&mut self) {
+        let Some(uid) = self.some_pod(|pod| pod.asks()) else {
+            return;
+        };
+        let number = self.pods;
+        let (mut slots, mut locks) = self.dice.one_of(&REQUESTS);
+        let rates = self.some_rates(slots);
+        if rates == "net" {
+            (slots, locks) = ("", "");
+        }
+        let raises = self.server.setup.raises;
+        let edited = self.server.person_writes(&uid, |pod| {
+            let asks = [
+                (names::SLOTS, slots),
+                (names::LOCKS, locks),
+                (names::RATE_LIMITS, rates),
+            ];
+            for (annotation, text) in asks {
+                let blanks = if raises { 0 } else { 1 + number as usize % 40 };
+                if text.is_empty() {
+                    pod.annotations.remove(annotation);
+                } else {
+                    pod.note(annotation, &format!("{text}{}", " ".repeat(blanks)));
+                }
+            }
+        });
+        self.reach(if edited {
+            "people: edited a request"
+        } else {
+            "guard: refused an edit"
+        });
+    }
+
+    fn edit_labels(&mut self) {
+        // The same gap: without the policy, an earlier worker must not come back.
+        let worker = match self.server.setup.raises {
+            true => format!("w{}", 1 + self.dice.roll(3)),
+            false => format!("w{}", 10 + self.outcome.events),
+        };
+        if let Some(uid) = self.some_pod(|pod| pod.asks()) {
+            self.server.person_writes(&uid, |pod| {
+                pod.labels.insert(names::WORKER.to_owned(), worker);
+            });
+            self.reach("people: changed a worker label");
+        }
+    }
+
+    /// A user writes what only controllers should write. Guards refuse that.
+    fn forge(&mut self) {
+        let Some(uid) = self.some_pod(|pod| pod.asks()) else {
+            return;
+        };
+        let what = self.dice.roll(3);
+        let done = self.server.person_writes(&uid, |pod| match what {
+            0 => {
+                pod.labels.remove(names::MANAGED);
+            }
+            1 => pod.note(names::ATTEMPT, "7"),
+            _ => pod.note(names::GRANTED, "{}"),
+        });
+        self.reach(if done {
+            "people: forged"
+        } else {
+            "guard: refused a forgery"
+        });
+        // A pod that has only lost our label still has to be counted, so it is still judged.
+        if done && what > 0 {
+            self.checker.excuse(&uid);
+        }
+    }
+
+    fn open_gate_by_hand(&mut self) {
+        if let Some(uid) = self.some_pod(Pod::is_gated) {
+            self.server
+                .person_writes(&uid, |pod| pod.gates.retain(|gate| gate != names::GATE));
+            self.reach("people: removed a gate by hand");
+        }
+    }
+
+    fn take_away_foreign_gate(&mut self) {
+        if let Some(uid) = self.some_pod(|pod| pod.gates.iter().any(|gate| gate != names::GATE)) {
+            self.server
+                .person_writes(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
+            self.reach("people: removed a foreign gate");
+        }
+    }
+
+    /// Deletes ended pods, and removes the finalizers of others.
+    pub(super) fn clean_up(&mut self) {
+        let ended = |pod: &Pod| pod.phase.is_terminal() || pod.deleting;
+        for uid in self.server.pods_that(ended) {
+            self.server.person_writes(&uid, |pod| {
+                pod.finalizers.retain(|it| it == names::FINALIZER)
+            });
+            self.server.delete_pod(&uid);
+        }
+    }
+}
