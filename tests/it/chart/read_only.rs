@@ -35,7 +35,7 @@ impl Site {
             page.token
         )
         .unwrap();
-        shows(stream, "has waited for").await;
+        shows(stream, "has been waiting for").await;
         drop(page);
 
         let kubeconfig = self.administrator("looks-at-top").await;

@@ -141,7 +141,7 @@ impl Site {
         );
         let shown = self.world.sluice_command("check").output().unwrap();
         let shown = String::from_utf8(shown.stdout).unwrap();
-        let named = format!("granting nothing: {namespace}/gpu");
+        let named = format!("quarantined and not granting: {namespace}/gpu");
         assert!(shown.contains(&named), "{shown}");
         people.sluice("quarantine climit/gpu --end");
         people

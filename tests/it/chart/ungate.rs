@@ -70,7 +70,7 @@ impl Site {
     }
 
     async fn people_without_the_right_to_bypass_read_so(&self) {
-        let told = self.first_only("dev").complains("still there").await;
+        let told = self.first_only("dev").complains("failed to update").await;
         assert!(
             told.contains("sluice-guard") && told.contains("\"bypass\""),
             "{told}"

@@ -22,7 +22,7 @@ impl Stage {
             .helm
             .start(&[&["uninstall", RELEASE][..], &flags].concat());
         let told = refuse_hook(&self.plane, &hook_pod(&self.plane.client()).await).await;
-        assert!(told.contains("pods that are waiting: 1;"), "{told}");
+        assert!(told.contains("too many waiting pods (1):"), "{told}");
         assert!(!uninstall.wait().await.unwrap().success());
         assert!(self.pods().get("first").await.unwrap().is_gated());
         let binding = "mutatingadmissionpolicybinding/sluice-gate";

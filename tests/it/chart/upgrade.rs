@@ -84,6 +84,7 @@ async fn from_an_earlier_version_and_back() {
     fleet.stop_first().await;
     // It knows no Jobs, so it sets aside the limit that one holds, and no other.
     let said = fleet.site.world.event("whole", "Quarantined").await;
+    // The earlier controller emits this event, so the wording is that version's.
     assert!(said.contains("its status cannot be read"), "{said}");
     fleet
         .goes_on("with an old controller in the new release")

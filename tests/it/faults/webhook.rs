@@ -107,7 +107,10 @@ async fn a_controller_is_ready_without_its_webhook_configuration() {
     let log = std::fs::read_to_string(world.controllers()[0].log()).unwrap();
     let missing = "MutatingWebhookConfiguration not found";
     assert_eq!(log.matches(missing).count(), 1, "{log}");
-    assert!(!log.contains("cannot be written into caBundle"), "{log}");
+    assert!(
+        !log.contains("failed to write the webhook certificate"),
+        "{log}"
+    );
 
     // It has no rules, so the shared API server never calls it.
     let configuration = json!({"metadata": {"name": name}, "webhooks": [{

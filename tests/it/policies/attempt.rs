@@ -120,7 +120,7 @@ async fn an_attempt_that_the_editor_writes_is_ignored(world: World) {
         must_say(
             "guard",
             answer,
-            "annotation sluice.dev/attempt: only the controller",
+            "annotation sluice.dev/attempt: only the Sluice controller",
         );
     }
 }

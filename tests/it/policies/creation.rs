@@ -217,7 +217,7 @@ async fn annotations_leave_room_for_the_controllers() {
         json!({"annotations": annotations})
     };
     let answer = world.would_create(&pod("pod", filled(MOST + 1))).await;
-    must_say("request", answer, "leaves no room");
+    must_say("request", answer, "leaves too little space");
     world
         .create(&world.dev(), &pod("pod", filled(MOST)))
         .await

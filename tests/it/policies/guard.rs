@@ -13,7 +13,7 @@ use crate::support::tools::{ended, words};
 /// What no user may do to a pod that runs, and what its refusal says.
 fn forbidden_when_open() -> Vec<(Value, String)> {
     let has_slots = ": cannot change after the pod has its slots";
-    let controllers = ": only the controller";
+    let controllers = ": only the Sluice controller";
     let edits = [
         ("annotation", "slots", json!("db"), has_slots),
         ("annotation", "slots", Value::Null, has_slots),
@@ -108,7 +108,7 @@ async fn users_may_edit_the_request_of_a_waiting_pod_but_not_its_grant() {
     along["spec"] = open["spec"].clone();
     forged["metadata"]["annotations"]["sluice.dev/tokens"] = "db=1".into();
     let confirmed = json!({"metadata": {"finalizers": ["sluice.dev/confirm-end"]}});
-    let gate = "only the controller of Sluice removes the scheduling gate";
+    let gate = "only the Sluice controller removes the scheduling gate";
     for (edit, says) in [
         (open, gate),
         (

@@ -67,7 +67,7 @@ async fn what_has_no_effect_on_a_pod_is_warned_of() {
         ),
         (
             json!({"labels": {"sluice.dev/slots": "gpu"}}),
-            "label sluice.dev/slots has no effect: a pod asks for slots and locks with annotations",
+            "label sluice.dev/slots has no effect: use annotations to request slots and locks",
         ),
     ] {
         let said = world.warned(&pod("pod", metadata));
@@ -108,7 +108,7 @@ async fn what_is_outside_the_pod_template_is_warned_of() {
         outside["metadata"]["annotations"] = asks["annotations"].clone();
         let said = world.warned(&outside);
         let says = format!(
-            "annotation sluice.dev/slots has no effect outside the pod template: write it into {place}annotations of this {kind}"
+            "annotation sluice.dev/slots has no effect outside the pod template: move it to {place}annotations of this {kind}"
         );
         // A request on a Job itself is valid: it asks for all pods of the Job together.
         let is_whole = kind == "Job";
@@ -224,14 +224,14 @@ async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
 
         let said = world.warned(&of_tool(tool, [&asks, &nothing, &nothing]));
         let says =
-            format!("annotation sluice.dev/slots has no effect on a {kind}: write it into spec.");
+            format!("annotation sluice.dev/slots has no effect on a {kind}: move it to spec.");
         assert!(said.contains(&says), "{said}");
         for right in [[&nothing, &nothing, &asks], [&asks, &asks, &asks]] {
             assert_eq!(world.warned(&of_tool(tool, right)), "", "{kind}");
         }
     }
     let said = world.warned(&of_tool(TOOLS[0], [&nothing, &asks, &nothing]));
-    let says = "the annotations of sluice.dev on the Job leader have no effect";
+    let says = "the sluice.dev annotations on the Job leader have no effect";
     assert!(said.contains(says), "{said}");
 }
 

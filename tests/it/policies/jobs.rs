@@ -198,7 +198,7 @@ async fn refusals_of_jobs_say_what_is_wrong() {
         must_say(
             "job-request",
             answer,
-            "Argo CD takes a Job that was suspended for finished",
+            "Argo CD treats a Job that was suspended as finished",
         );
     }
     // Helm waits for the end of its hooks.
@@ -222,7 +222,7 @@ async fn only_the_controller_starts_a_waiting_job() {
     world.create(&dev, &job("a")).await.unwrap();
     let template =
         json!({"spec": {"template": {"metadata": {"annotations": {"sluice.dev/slots": "gpu"}}}}});
-    let controllers = "only the controller of Sluice";
+    let controllers = "only the Sluice controller";
     let stuck = "nothing would start it";
     for (change, said) in [
         (annotated("sluice.dev/granted", "{}"), controllers),

@@ -25,8 +25,8 @@ fn needed() -> Vec<Value> {
 
 /// What the controller must never be able to do to a pod, and what the refusal says.
 fn forbidden() -> Vec<(Value, &'static str)> {
-    let spec = "nothing in a pod's spec but";
-    let annotations = "annotations of sluice.dev";
+    let spec = "only change the scheduling gate sluice.dev/slots in a pod's spec";
+    let annotations = "sluice.dev annotations";
     let labels = "the label sluice.dev/managed";
     let finalizers = "the finalizer sluice.dev/confirm-end";
     let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "1"});
@@ -123,7 +123,7 @@ async fn a_refusal_says_what_another_policy_has_changed() {
     let selector = json!({"spec": {"nodeSelector": {"a": "b"}}});
     for (change, named) in [
         (labelled("team", "other"), "not change team."),
-        (selector, "and not nodeSelector."),
+        (selector, "spec, not nodeSelector."),
     ] {
         let answer = world.edit(&controller, "pod", &change).await;
         must_say("guard", answer, named);
@@ -153,7 +153,7 @@ async fn the_controller_cannot_fail_or_mark_pods_that_do_not_wait() {
     for name in ["plain", "opened"] {
         let record = annotated("sluice.dev/granted", "[]");
         let answer = world.edit(&controller, name, &record).await;
-        must_say("guard", answer, "while the pod waits");
+        must_say("guard", answer, "while the pod is waiting");
         let constraint = annotated("openshift.io/scc", "privileged");
         refusal("guard", world.edit(&controller, name, &constraint).await).unwrap();
     }
@@ -278,7 +278,11 @@ async fn the_controller_is_restricted_on_every_pod() {
     for namespace in [&world.namespace, "kube-system"] {
         create(&dev, namespace, &plain).await.unwrap();
         let answer = patch(&controller, namespace, "plain", "", &image, false).await;
-        must_say("guard", answer, "nothing in a pod's spec");
+        must_say(
+            "guard",
+            answer,
+            "only change the scheduling gate sluice.dev/slots in a pod's spec",
+        );
         let answer = patch(&controller, namespace, "plain", "status", &failed(), false).await;
         refusal("guard", answer).unwrap();
         // The controller can add the label, but change nothing else with it.
@@ -321,7 +325,7 @@ async fn the_controller_cannot_debug_resize_or_enter_a_pod() {
             false,
         )
         .await;
-        must_say("cage", answer, "only by patches");
+        must_say("cage", answer, "may only patch pods");
     }
     let path = format!(
         "/api/v1/namespaces/{}/pods/pod/exec?command=sh&stdout=true",

@@ -239,7 +239,7 @@ impl Site {
         })
         .await;
         assert!(
-            sentence.starts_with("spec.user: must be the creator of the claim: write \"dev\""),
+            sentence.starts_with("spec.user: must be the creator of the claim; set it to \"dev\""),
             "{sentence}"
         );
         by_hand["spec"]["user"] = "dev".into();

@@ -13,7 +13,7 @@ async fn a_limit_is_set_aside_and_comes_back() {
     world.running("a").await;
 
     let printed = world.sluice("quarantine climit/gpu lock/door --reason drill");
-    assert!(printed.contains("2 objects put in quarantine"), "{printed}");
+    assert!(printed.contains("2 objects quarantined"), "{printed}");
     world
         .limit_is("gpu", "set aside", |it| {
             it.holds("Quarantined") == Some("SetAside") && !it.is_fenced()
@@ -44,13 +44,13 @@ async fn a_limit_is_set_aside_and_comes_back() {
     world.is_gated("b").await;
     let printed = world.sluice("quarantine climit/gpu");
     assert!(
-        printed.contains("0 objects put in quarantine, 1 already there"),
+        printed.contains("0 objects quarantined, 1 already quarantined"),
         "{printed}"
     );
 
     let printed = world.sluice(&format!("quarantine --all --namespace {ns} --end"));
     assert!(
-        printed.contains("2 objects taken out of quarantine, 0 not in it"),
+        printed.contains("2 objects released from quarantine, 0 not quarantined"),
         "{printed}"
     );
     world.event("gpu", "QuarantineEnded").await;
@@ -138,17 +138,15 @@ async fn without_a_controller_it_cannot_end() {
     world.sluice("quarantine climit/gpu");
     let complaint = world.sluice_fails("quarantine climit/gpu --end --wait-seconds 1");
     assert!(
-        complaint.contains("no controller has seen this quarantine")
+        complaint.contains("no controller has observed this quarantine")
             && complaint.contains("climit/gpu"),
         "{complaint}"
     );
     let complaint = world.sluice_fails("quarantine climit/none");
-    assert!(complaint.contains("/none cannot be read"), "{complaint}");
+    let unreadable = format!("failed to read limit {}/none", world.namespace());
+    assert!(complaint.contains(&unreadable), "{complaint}");
     let complaint = world.sluice_fails("quarantine GPU");
-    assert!(
-        complaint.contains("does not name a limit or lock"),
-        "{complaint}"
-    );
+    assert!(complaint.contains("invalid limit or lock"), "{complaint}");
     world.start_controller();
     world.ready().await;
     world.sluice("quarantine climit/gpu --end");

@@ -32,7 +32,7 @@ async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
     world.plane().restore(&backup).await.unwrap();
     let nodes = FakeNodes::take_over(world.plane(), &[NODE], NodeOptions::default()).unwrap();
     let printed = world.sluice("quarantine --all --reason 'etcd restored'");
-    assert!(printed.contains("1 object put in quarantine"), "{printed}");
+    assert!(printed.contains("1 object quarantined"), "{printed}");
     world.start_controller();
     world.ready().await;
     world
@@ -51,7 +51,7 @@ async fn a_backup_is_put_back_and_quarantine_ends_when_all_is_settled() {
 
     let printed = world.sluice("quarantine --all --end");
     assert!(
-        printed.contains("1 object taken out of quarantine"),
+        printed.contains("1 object released from quarantine"),
         "{printed}"
     );
     world.event("gpu", "QuarantineEnded").await;

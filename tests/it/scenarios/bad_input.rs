@@ -32,7 +32,10 @@ async fn an_annotation_that_is_no_request_is_named() {
     let message = world.event("attempt", "BadAnnotation").await;
     assert!(message.contains("sluice.dev/attempt"), "{message}");
     let message = world.event("huge", "BadAnnotation").await;
-    assert!(message.contains("at most 4096 are read"), "{message}");
+    assert!(
+        message.contains("at most 4096 bytes are allowed"),
+        "{message}"
+    );
     assert!(message.len() < 1024, "{message}");
     for name in ["weight", "nothing", "attempt", "huge"] {
         world.is_gated(name).await;

@@ -24,7 +24,7 @@ async fn a_pod_without_a_worker_waits_and_is_told_why() {
     );
     let message = world.event("upper", "WorkerUnknown").await;
     assert!(
-        message.contains("Worker_1") && message.contains("lower case"),
+        message.contains("Worker_1") && message.contains("lowercase"),
         "{message}"
     );
     world.is_gated("none").await;
@@ -132,7 +132,7 @@ async fn a_worker_whose_limit_name_is_too_long_takes_no_place_of_max_workers() {
     let pod = |name, worker: &str| world.pod(name).slots(&family).worker(worker);
     pod("long", &"w".repeat(20)).create().await;
     let message = world.event("long", "WorkerUnknown").await;
-    assert!(message.contains("the most is 253"), "{message}");
+    assert!(message.contains("the maximum is 253"), "{message}");
     pod("short", "w").create().await;
     world.granted("short").await;
     world.finish().await;

@@ -102,7 +102,7 @@ async fn a_job_starts_when_it_has_all_its_slots() {
     assert!(!pods.iter().any(of_b), "it has pods");
     let why = world.sluice("why job/b");
     assert!(
-        why.contains("has no room for 3 more; 6 of 8 slots are held"),
+        why.contains("has insufficient capacity for 3 more; 6 of 8 slots are held"),
         "{why}"
     );
     let queue = world.sluice("queue gpu");

@@ -88,7 +88,7 @@ async fn held_slots_drain_after_their_release_only() {
     waits.create().await;
     let message = world.event("c", "WaitingForSlots").await;
     let says = format!(
-        "limit {}/api has no room for 2 more: 3 of 4 used, 1 come back each hour",
+        "limit {}/api has insufficient capacity for 2 more: 3 of 4 used, refilling 1 per hour",
         world.namespace()
     );
     assert!(message.contains(&says), "{message}");
@@ -117,7 +117,7 @@ async fn a_claim_takes_for_a_rate_and_holds_nothing() {
     hurried.create().await;
     let refused = world.claim_is("hurried", ClaimPhase::TimedOut).await;
     let message = refused.status.unwrap().message;
-    assert!(message.contains("1 come back each second"), "{message}");
+    assert!(message.contains("refilling 1 per second"), "{message}");
     world.release_claim("first").await;
     world.claim_gone("first").await;
     world.holders("api", []).await;

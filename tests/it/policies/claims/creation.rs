@@ -129,7 +129,7 @@ async fn the_session_label_has_to_match_the_session() {
     let answer = world.would_create(&labelled("t")).await;
     let sentence = refusal("claim", answer).unwrap();
     assert!(
-        sentence.starts_with("label sluice.dev/session: \"t\" is not spec.session, \"s\""),
+        sentence.starts_with("label sluice.dev/session: \"t\" does not match spec.session \"s\""),
         "{sentence}"
     );
     let dev = world.dev();
@@ -180,7 +180,7 @@ async fn a_claim_lives_as_long_as_the_creators_own_pod_only() {
         );
     }
     let answer = world.would_create(&with(reference(&own))).await;
-    must_say("claim", answer, "no token of a pod");
+    must_say("claim", answer, "no pod-bound token");
     // A token that is not bound to a pod does not prove the pod either.
     let unbound = world
         .plane

@@ -121,7 +121,7 @@ async fn the_controller_deletes_only_ended_claims_and_edits_none() {
         json!({"metadata": {"finalizers": ["sluice.dev/confirm-end"]}}),
     ] {
         let answer = world.edit_claim(&mighty, "held", &edit).await;
-        must_say("claim-cage", answer, "nothing of a claim but");
+        must_say("claim-cage", answer, "only change the status of a claim");
     }
     for ours in [&controller, &mighty] {
         let answer = world.delete_claim(ours, "held").await;
