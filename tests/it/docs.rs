@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use sluice::ledger::Reason;
+
 use crate::support::{repository, text_of};
 
 /// Finds all files below a folder that have this extension.
@@ -107,14 +109,17 @@ fn names_after<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
 
 #[test]
 fn every_reason_and_every_metric_is_explained() {
+    let explained = text_of("docs/reasons.md");
+    assert!(Reason::ALL.len() >= 15, "only {:?}", Reason::ALL);
+    for reason in Reason::ALL {
+        assert!(
+            explained.contains(&format!("`{reason}`")),
+            "docs/reasons.md does not explain {reason}"
+        );
+    }
+
     let metrics = ("docs/cli.md", "`sluice_");
     for (source, mark, least, (document, prefix)) in [
-        (
-            "crates/core/src/messages/cause.rs",
-            "=> (",
-            15,
-            ("docs/reasons.md", "`"),
-        ),
         (
             "crates/core/src/messages/events.rs",
             "=> (",
@@ -133,7 +138,7 @@ fn every_reason_and_every_metric_is_explained() {
             10,
             metrics,
         ),
-        ("src/controller/metrics.rs", " counted(", 15, metrics),
+        ("src/controller/metrics.rs", " stat_counter(", 15, metrics),
         ("src/controller/metrics/limits.rs", ".gauge(", 4, metrics),
     ] {
         let (text, explained) = (text_of(source), text_of(document));

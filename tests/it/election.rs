@@ -137,7 +137,7 @@ async fn a_leader_that_stood_still_writes_nothing_more_and_ends() {
         .await;
     assert_eq!(world.exit_codes()[leader], Some(1));
     let log = std::fs::read_to_string(world.controllers()[leader].log()).unwrap();
-    assert!(log.contains("no longer leads"), "{log}");
+    assert!(log.contains("lost leadership"), "{log}");
     world.end("b").await;
     world.granted("c").await;
     assert_eq!(

@@ -164,7 +164,7 @@ async fn the_main_script_of_a_container_acquires() {
 async fn the_rate_limit_command_keeps_to_the_rate_of_a_limit() {
     let world = World::with_limit("cli-rate", "gpu", 5).await;
     let told = world.sluice_fails("rate-limit lock/gpu");
-    assert!(told.contains("only limits have rates"), "{told}");
+    assert!(told.contains("only limits can have a rate"), "{told}");
     let decay = json!({"slots": 1, "perSeconds": 3600});
     let spec = json!({"slots": 2, "decay": decay});
     world.granting("api", spec).await;

@@ -11,15 +11,15 @@ async fn limits_and_locks_are_created_resized_paused_and_resumed() {
     let world = World::new("cli-change").await;
     let ns = world.namespace().to_owned();
     let said = world.sluice("create gpu --slots 1 --order Strict");
-    assert_eq!(said, format!("limit {ns}/gpu is created with 1 slot\n"));
+    assert_eq!(said, format!("limit {ns}/gpu created with 1 slot\n"));
     let told = world.sluice_fails("create gpu --slots 2");
     assert!(
-        told.contains("exists already and is unchanged; `sluice set slots gpu"),
+        told.contains("already exists and was not changed; use `sluice set slots gpu"),
         "{told}"
     );
     assert_eq!(
         world.sluice("create lock/door"),
-        format!("lock {ns}/door is created\n")
+        format!("lock {ns}/door created\n")
     );
     let manifest = world.sluice("create db --slots 3 --dry-run");
     assert!(world.limit_if_any("db").await.is_none());
@@ -31,11 +31,11 @@ async fn limits_and_locks_are_created_resized_paused_and_resumed() {
     world.holder("a", "gpu").await;
     world.pod("b").slots("gpu").create().await;
     let said = world.sluice("set slots gpu 2");
-    assert_eq!(said, format!("limit {ns}/gpu has 2 slots now (was 1)\n"));
+    assert_eq!(said, format!("limit {ns}/gpu now has 2 slots (was 1)\n"));
     world.granted("b").await;
     let said = world.sluice("set slots climit/gpu 0");
     assert!(
-        said.contains("2 are held; nothing new is granted until they fit"),
+        said.contains("usage is 2, so no new requests are granted until it fits the limit"),
         "{said}"
     );
     world.holders("gpu", ["a", "b"]).await;
@@ -48,7 +48,7 @@ async fn limits_and_locks_are_created_resized_paused_and_resumed() {
     assert!(
         world
             .sluice("pause lock/door")
-            .contains("was paused already")
+            .contains("is already paused")
     );
     world.pod("c").locks("door").create().await;
     world.event("c", "LimitPaused").await;
@@ -71,13 +71,13 @@ async fn a_workers_limit_is_changed_through_its_family() {
     let said = world.sluice("create gpu --slots 1 --per-worker --override two=3");
     assert_eq!(
         said,
-        format!("limit {ns}/gpu is created with 1 slot for each worker\n")
+        format!("limit {ns}/gpu created with 1 slot per worker\n")
     );
     world.pod("a").slots("gpu").worker("one").create().await;
     world.granted("a").await;
     let said = world.sluice("set slots gpu:one 2");
     assert!(
-        said.contains(&format!("worker one of limit {ns}/gpu has 2 slots")),
+        said.contains(&format!("worker one of limit {ns}/gpu now has 2 slots")),
         "{said}"
     );
     world
@@ -90,7 +90,7 @@ async fn a_workers_limit_is_changed_through_its_family() {
     // The limit of this worker does not exist yet.
     world.sluice("set slots gpu:three 5");
     let told = world.sluice_fails("create gpu:four --slots 1");
-    assert!(told.contains("has a limit for each worker"), "{told}");
+    assert!(told.contains("is a per-worker limit"), "{told}");
     let told = world.sluice_fails("pause gpu:one");
     assert!(told.contains("`sluice pause gpu -n"), "{told}");
     let family = shown(&world, "get gpu");

@@ -35,10 +35,11 @@ async fn check_pre_finds_missing_rights_before_the_installation() {
     assert_eq!(code, Some(1));
     let line = shown.lines().last().unwrap();
     assert!(
-        line.starts_with("FAILED") && line.contains("you may not create customresourcedefinitions"),
+        line.starts_with("FAILED")
+            && line.contains("you do not have permission to create customresourcedefinitions"),
         "{shown}"
     );
-    assert!(line.contains("let an administrator"), "{shown}");
+    assert!(line.contains("ask a cluster administrator"), "{shown}");
 }
 
 #[tokio::test]

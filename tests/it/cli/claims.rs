@@ -73,7 +73,7 @@ async fn a_claim_waits_holds_and_is_released_by_an_operator() {
         said.contains(&format!("the slots of claim {ns}/c")) && said.contains("are free"),
         "{said}"
     );
-    assert!(said.contains("the claim has not ended"), "{said}");
+    assert!(said.contains("the claim has not terminated"), "{said}");
     let note = world.event("gpu", "ReleaseRequested").await;
     assert!(note.contains("its host is gone"), "{note}");
     world.holders("gpu", []).await;

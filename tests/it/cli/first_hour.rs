@@ -61,13 +61,14 @@ async fn a_command_waits_or_is_refused_for_the_true_reason() {
     // A second limit of that name would have a count of its own.
     let open = json!({"slots": 1, "allowedNamespaces": {"from": "All"}});
     other.limit_with("arnold", open).await;
-    let arnold = format!("write {}/arnold to use it", other.namespace());
+    let hint = format!("use {}/arnold to refer to it", other.namespace());
     let (code, _, said) = run(&world, "run --slots arnold", "true");
     assert_eq!(code, Some(123), "{said}");
-    assert!(said.contains(&arnold), "{said}");
+    assert!(said.contains(&hint), "{said}");
     own.pod("render").slots("arnold").create().await;
     let message = own.event("render", "LimitNotFound").await;
-    assert!(message.contains(&arnold), "{message}");
+    let hint = format!("write {}/arnold to use it", other.namespace());
+    assert!(message.contains(&hint), "{message}");
     assert_eq!(why(&world, "render").1, message);
     own.delete("render").await;
 
@@ -76,7 +77,7 @@ async fn a_command_waits_or_is_refused_for_the_true_reason() {
     own.sluice("rate-limit api --slots 2");
     let late = own.sluice_fails("rate-limit api --timeout 3s");
     assert!(
-        late.contains("2 of 2 slots are used and come back with time"),
+        late.contains("2 of 2 slots are used and refilling"),
         "{late}"
     );
     world.finish().await;
@@ -88,7 +89,7 @@ async fn refusals_name_the_flag_or_command_that_helps() {
     let world = World::new("cli-shell").await;
     world.lock("deploy").await;
     world.family("build", 1).await;
-    let is_lock = "there is a lock of that name: write --lock deploy";
+    let is_lock = "but a lock with that name does; use --lock deploy";
     for (request, code, expected) in [
         ("--slots gpx", 123, "`sluice create gpx --slots N"),
         ("--slots gpx", 123, "--if-missing ignore"),
@@ -114,7 +115,7 @@ async fn refusals_name_the_flag_or_command_that_helps() {
     let line = format!("run --slots build:w1 -n {} -- true", world.namespace());
     let mut command = world.sluice_command(&line);
     let (_, _, told) = ended(command.env("KUBECONFIG", stranger));
-    assert!(told.contains("role sluice-claimer"), "{told}");
+    assert!(told.contains("sluice-claimer role"), "{told}");
     world.finish().await;
 }
 
@@ -142,7 +143,7 @@ async fn commands_accept_the_names_that_they_print() {
     assert!(is_named("gpu=") && is_named("build:w1="), "{out}");
 
     let said = world.sluice("quarantine gpu");
-    assert!(said.starts_with("1 object put in quarantine"), "{said}");
+    assert!(said.starts_with("1 object quarantined"), "{said}");
     world.sluice("quarantine gpu --end");
 
     // `release` takes the names that `holders` prints.
@@ -175,7 +176,7 @@ async fn why_accepts_the_name_of_a_job_or_deployment() {
     let (reason, _) = why(&world, "job/render");
     assert_eq!(reason, "WaitingForSlots");
     let notes = shown(&world, "why job/render")["notes"].to_string();
-    assert!(notes.contains("2 of 3 pods wait"), "{notes}");
+    assert!(notes.contains("2 of 3 pods waiting"), "{notes}");
     let told = world.sluice_fails("why job/nothing");
     assert!(told.contains("Job nothing does not exist"), "{told}");
     world.kubectl("delete job render");
@@ -223,7 +224,7 @@ async fn pods_are_found_by_what_people_call_them() {
     let answer = shown(&world, "why cronjob/report");
     assert_eq!(answer["reason"], "WaitingForSlots", "{answer}");
     let notes = answer["notes"].to_string();
-    assert!(notes.contains("Job report-2931, its newest Job"), "{notes}");
+    assert!(notes.contains("its newest Job, Job report-2931"), "{notes}");
 
     let pod = world.pod("web").slots("gpu");
     world.deployment("web", 1, pod).await;

@@ -51,7 +51,7 @@ async fn the_role_view_in_one_namespace_is_enough() {
     std::fs::write(&kubeconfig, config.to_string()).unwrap();
 
     let (_page, browser) = open(world.sluice_command("ui"), &kubeconfig);
-    shows(&world, &browser, "h1", "1 wait for slots").await;
+    shows(&world, &browser, "h1", "1 waiting for slots").await;
     shows(
         &world,
         &browser,
@@ -59,10 +59,12 @@ async fn the_role_view_in_one_namespace_is_enough() {
         &format!("namespace {namespace}"),
     )
     .await;
-    let note = format!("you may list the limits, pods, claims, jobs of namespace {namespace} only");
+    let note = format!(
+        "you have permission to list limits, pods, claims, jobs only in namespace {namespace}"
+    );
     shows(&world, &browser, "main", &note).await;
     browser.run(&format!("location.hash = '#/pod/{namespace}/second'"));
-    shows(&world, &browser, ".answer", "It waits for a slot of gpu").await;
+    shows(&world, &browser, ".answer", "Waiting for 1 slot of gpu").await;
     world.finish().await;
 }
 
@@ -90,7 +92,7 @@ async fn the_page_says_since_when_the_api_server_is_away() {
     assert!(in_an_hour().contains('h'), "{}", in_an_hour());
     for (wire, next) in [(Wire::Cut, "third"), (Wire::Dead, "fourth")] {
         proxy.set(wire);
-        let away = "No answer from the API server since";
+        let away = "No response from the API server since";
         shows(&world, &browser, "#live", away).await;
         assert!(!in_an_hour().contains('h'), "{}", in_an_hour());
         // The page must not trust a watch whose connection is dead.
@@ -110,25 +112,25 @@ async fn the_page_goes_on_after_a_skip_a_wrong_address_and_a_pause() {
     world.waiting("gpu", 1).await;
     world.kubectl("run plain --image=x --restart=Never");
     let (mut page, browser) = open(world.sluice_here("ui"), &world.plane().kubeconfig());
-    shows(&world, &browser, "h1", "wait for slots").await;
+    shows(&world, &browser, "h1", "waiting for slots, the longest").await;
     browser.press(TAB);
     browser.press(ENTER);
     assert_eq!(browser.run("return document.activeElement.id"), "main");
     for wrong in ["#/no/such/thing", "#/.."] {
         browser.run(&format!("location.hash = {wrong:?}"));
-        shows(&world, &browser, "h1", "nothing at this address").await;
+        shows(&world, &browser, "h1", "Page not found").await;
     }
     browser.run("location.hash = '#main'");
-    shows(&world, &browser, "h1", "wait for slots").await;
+    shows(&world, &browser, "h1", "waiting for slots, the longest").await;
 
     // The pod that waits is the first result.
     browser.press("/");
     browser.press("deploy/web");
     browser.press(ENTER);
-    let advice = "2 replicas, and 1 of them fit: kubectl scale deployment/web";
+    let advice = "2 replicas but capacity for only 1; scale it down: kubectl scale deployment/web";
     shows(&world, &browser, ".answer", advice).await;
     browser.run("history.back()");
-    shows(&world, &browser, "h1", "Found").await;
+    shows(&world, &browser, "h1", "Search results").await;
     assert_eq!(
         browser.run("return document.getElementById('search').value"),
         "deploy/web"

@@ -104,7 +104,7 @@ async fn a_nested_script_that_holds_nothing_does_not_release_the_outer_one() {
     assert_eq!(lines[5], "inner: 0", "{out}{said}");
     assert!(lines[6].contains("slots are free"), "{out}{said}");
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("nothing is released"), "{said}");
+    assert!(said.contains("nothing was released"), "{said}");
     world.holders("gpu", []).await;
     world.lock_holders("door", []).await;
     world.finish().await;

@@ -74,7 +74,7 @@ async fn cut_off(name: &str, wire: Wire) {
     proxy.set(Wire::Whole);
     let (status, _, said) = first.end();
     assert_eq!(status.code(), Some(122), "{said}");
-    assert!(said.contains("the lease has run out"), "{said}");
+    assert!(said.contains("lease expired: no renewal"), "{said}");
     world.finish().await;
 }
 
@@ -177,7 +177,7 @@ async fn a_command_ends_when_its_guardian_is_killed() {
     send("-KILL", guardian[0]);
     let (status, _, said) = running.end();
     assert_eq!(status.code(), Some(122), "{said}");
-    assert!(said.contains("guards the command was killed"), "{said}");
+    assert!(said.contains("the guardian process was killed"), "{said}");
     assert!(!lives(&pid));
     world.finish().await;
 }

@@ -66,7 +66,7 @@ async fn nothing_is_claimed_about_a_command_that_sluice_cannot_stop() {
     let last = said.lines().last().unwrap();
     assert!(last.contains("was not stopped"), "{said}");
     for wrong in [
-        "the command is being stopped",
+        "stopping the command",
         "the command was stopped",
         "was killed",
     ] {

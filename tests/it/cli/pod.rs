@@ -60,7 +60,7 @@ async fn run_with_pod_names_the_variable_that_is_missing() {
     let (code, _, said) = ended(command.env_remove("SLUICE_POD_UID"));
     assert_eq!(code, Some(2), "{said}");
     assert!(
-        said.contains("--pod: which pod is this? SLUICE_POD_UID is not set"),
+        said.contains("--pod: failed to identify the pod: SLUICE_POD_UID is not set"),
         "{said}"
     );
 }

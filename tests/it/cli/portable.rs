@@ -134,7 +134,7 @@ async fn lost_slots_stop_the_programs_of_a_script() {
     let script = Script::start(&world, "gpu", text).await;
     let program = script.wrote("pid").await;
     let note = script.wrote("inherited").await;
-    assert!(note.contains("nothing is released"), "{note}");
+    assert!(note.contains("nothing was released"), "{note}");
     script.revoke();
     assert_eq!(script.exits_with(&program).await, None);
     world.finish().await;

@@ -147,7 +147,7 @@ async fn the_queue_is_served_in_the_order_that_is_shown() {
     world.end("aside").await;
     world.granted("other").await;
     let ns = world.namespace();
-    let nothing = format!("no pods or claims wait for limit {ns}/gpu\n");
+    let nothing = format!("no pods or claims are waiting for limit {ns}/gpu\n");
     assert_eq!(world.sluice("queue gpu"), nothing);
     world.finish().await;
 }
@@ -195,12 +195,12 @@ async fn why_tells_why_a_pod_waits_and_what_it_holds() {
     let (state, _, message) = why("holder");
     assert_eq!(state, "Held");
     assert!(
-        message.starts_with(&format!("it holds 2 slots of limit {ns}/gpu since ")),
+        message.starts_with(&format!("it has held 2 slots of limit {ns}/gpu since ")),
         "{message}"
     );
     let text = world.sluice("why pod/second");
     assert!(
-        text.contains(&format!("pod {ns}/second has waited for")),
+        text.contains(&format!("pod {ns}/second has been waiting for")),
         "{text}"
     );
     let plain = world.pod("plain").ungated().create().await;

@@ -29,7 +29,7 @@ async fn a_running_holder_is_released_and_not_counted_again() {
     let said = world.sluice(&format!("{release} --force"));
     assert!(said.contains("are free"), "{said}");
     assert!(
-        said.contains("the pod has not ended. Its uid stays"),
+        said.contains("the pod has not terminated. Its uid stays"),
         "{said}"
     );
     world.granted("b").await;
@@ -55,7 +55,7 @@ async fn a_running_holder_is_released_and_not_counted_again() {
     world.succeeded("a").await;
     let again = format!("release gpu --holder {} --reason done --force", a.id());
     let said = world.sluice(&again);
-    assert!(said.contains("holds nothing any more"), "{said}");
+    assert!(said.contains("no longer holds any slots"), "{said}");
     assert_eq!(annotation(&world, "gpu").await, None);
     world.holders("gpu", ["b"]).await;
     let told = world.sluice_fails(&again);
@@ -72,7 +72,8 @@ async fn a_release_without_a_controller_is_recorded_and_done_later() {
     let release = "release gpu --holder pod/a --reason drill --force --wait-seconds 1";
     let told = world.sluice_fails(release);
     assert!(
-        told.contains("no controller has acted") && told.contains("kubectl annotate climit/gpu"),
+        told.contains("no controller has processed")
+            && told.contains("kubectl annotate climit/gpu"),
         "{told}"
     );
     assert!(annotation(&world, "gpu").await.is_some());

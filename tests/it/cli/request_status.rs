@@ -115,7 +115,7 @@ async fn a_tenant_is_told_what_the_controller_knows() {
     assert_eq!(answer["limits"][0]["position"], Value::Null, "{answer}");
     running.says(&world, &status.message).await;
     let text = std::fs::read_to_string(running.file("said")).unwrap();
-    assert!(!text.contains("cannot be read"), "{text}");
+    assert!(!text.contains("failed to read"), "{text}");
 
     own.pod("waits").slots(&shared).create().await;
     own.event("waits", "WaitingForSlots").await;
@@ -138,7 +138,7 @@ async fn the_advice_for_a_rolling_update_helps() {
     // No update is under way: there are more replicas than slots.
     let (_, message) = why(&world, "deployment.apps/web");
     assert!(
-        message.contains("3 replicas, and 2 of them fit"),
+        message.contains("3 replicas but capacity for only 2"),
         "{message}"
     );
 
@@ -189,7 +189,7 @@ async fn a_stateful_set_with_more_replicas_than_slots_is_recognised() {
     let (_, message) = why(&world, "sts/db");
     let namespace = world.namespace();
     let advice = format!(
-        "2 replicas, and 1 of them fit: `kubectl scale statefulset/db -n {namespace} --replicas=1`"
+        "2 replicas but capacity for only 1; scale it down: `kubectl scale statefulset/db -n {namespace} --replicas=1`"
     );
     assert!(message.contains(&advice), "{message}");
     world.kubectl("delete statefulset db");
@@ -242,11 +242,11 @@ async fn why_explains_the_state_of_pods_that_do_not_wait() {
         .await;
     own.granted("nowhere").await;
     own.eventually("word of the scheduler", async || {
-        past("nowhere").1.contains("no node")
+        past("nowhere").1.contains("the pod is unschedulable")
     })
     .await;
     let text = own.sluice("why pods/nowhere");
-    assert!(text.contains("has its slots (Pending)"), "{text}");
+    assert!(text.contains("holds its slots (Pending)"), "{text}");
 
     // This pod ignores missing limits, so it was started although its limit does not exist.
     let ignores = own.pod("ignores").slots("missing");

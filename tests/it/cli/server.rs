@@ -64,7 +64,7 @@ async fn refusals_name_the_object_and_the_remedy() {
         (
             "holders lock/gpu",
             format!("lock {ns}/gpu does not exist"),
-            "there is a limit of that name: write climit/gpu",
+            "there is a limit with that name: use climit/gpu",
         ),
         (
             "queue cpu",
@@ -79,11 +79,11 @@ async fn refusals_name_the_object_and_the_remedy() {
         (
             "set slots lock/gpu 2",
             "has no slots".to_owned(),
-            "without lock/",
+            "omit lock/",
         ),
         (
             "get GPU",
-            "GPU does not name a limit or lock".to_owned(),
+            "invalid limit or lock GPU".to_owned(),
             "lock/production",
         ),
     ] {
@@ -95,7 +95,7 @@ async fn refusals_name_the_object_and_the_remedy() {
     let mut command = world.sluice_here("limits");
     let (_, _, told) = ended(command.env("KUBECONFIG", stranger));
     assert!(
-        told.contains("concurrencylimits cannot be listed") && told.contains("sluice-viewer"),
+        told.contains("failed to list concurrencylimits") && told.contains("sluice-viewer"),
         "{told}"
     );
 }
@@ -123,16 +123,23 @@ async fn a_tenant_sees_only_what_its_rights_allow() {
     own.pod("b").slots("gpu").create().await;
     own.waiting("gpu", 1).await;
     let (out, told) = run("queue gpu");
-    assert!(told.contains("claims of namespace"), "{told}");
+    assert!(told.contains("claims in namespace"), "{told}");
     assert!(out.contains("limit") && out.contains("is full"), "{out}");
     let (out, _) = run("holders gpu");
     assert!(out.contains("Running") || out.contains("Pending"), "{out}");
     let foreign = format!("{}/shared=2", other.namespace());
     own.pod("c").slots(&foreign).create().await;
     let (out, told) = run("why c");
-    assert!(out.contains("shared may not be read"), "{out}");
+    let denied = format!(
+        "permission denied reading limit {}/shared",
+        other.namespace()
+    );
+    assert!(out.contains(&denied), "{out}");
     assert!(
-        told.contains(&format!("namespace {} may not be read", other.namespace())),
+        told.contains(&format!(
+            "you do not have permission to read limits and locks in namespace {}",
+            other.namespace()
+        )),
         "{told}"
     );
     own.delete("c").await;

@@ -44,7 +44,7 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     let mut page = serve(&world);
     let browser = Browser::open();
     browser.go(&page.link);
-    shows(&world, &browser, "h1", "2 wait for slots").await;
+    shows(&world, &browser, "h1", "2 waiting for slots").await;
     shows(&world, &browser, ".busy tbody", "gpu").await;
     shows(&world, &browser, ".quiet tbody", "idle").await;
     // The token is no longer in the address.
@@ -58,7 +58,7 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
 
     browser.press("/");
     browser.press("gpu");
-    shows(&world, &browser, "h1", "Found").await;
+    shows(&world, &browser, "h1", "Search results").await;
     browser.press(ENTER);
     shows(&world, &browser, "h1", "gpu").await;
     shows(&world, &browser, "section:nth-child(1) .people", "first").await;
@@ -73,7 +73,13 @@ async fn a_grant_is_seen_as_it_happens_and_the_keyboard_is_enough() {
     shows(&world, &browser, "section:nth-child(1) .people", "second").await;
     assert_eq!(browser.focused(), focused);
     browser.press(ENTER);
-    shows(&world, &browser, ".answer", "1 of 1 are taken. It is next.").await;
+    shows(
+        &world,
+        &browser,
+        ".answer",
+        "1 of 1 in use. Next in the queue.",
+    )
+    .await;
 
     browser.run("location.hash = '#/'");
     shows(&world, &browser, ".busy .use", "1 of 1").await;
@@ -185,7 +191,7 @@ async fn the_page_is_accessible_on_small_and_large_screens() {
     for (name, hash, selector, text) in [
         ("limits", "#/", ".trouble", "db-writes does not exist"),
         ("limit", &limit, ".queue", "Job frames-0412"),
-        ("pod", &pod, ".answer", "it asks for"),
+        ("pod", &pod, ".answer", "requested 8 slots of"),
     ] {
         browser.run(&format!("location.hash = {hash:?}"));
         shows(&world, &browser, selector, text).await;
