@@ -151,7 +151,7 @@ def test_who_waits_for_oneself_is_told(run: Run) -> None:
 
     with sluice.embedded({"gpu": 1}):
         run(main())
-        with request, pytest.warns(RuntimeWarning, match="end the outer block"), pytest.raises(TimeoutError):
+        with request, pytest.warns(RuntimeWarning, match="exit the outer block"), pytest.raises(TimeoutError):
             request.acquire()
 
 

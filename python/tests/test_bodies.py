@@ -28,7 +28,7 @@ def test_it_holds_until_it_gives_back(stage: Stage, client: sluice.Client) -> No
         ]
         until(client, "gpu", 2, 0)
     assert repr(slots).endswith("released>")
-    with pytest.raises(sluice.SlotsLost, match="given back"):
+    with pytest.raises(sluice.SlotsLost, match="have been released"):
         slots.check()
 
 
@@ -132,9 +132,9 @@ def test_what_is_missing_is_said_ignored_or_created(stage: Stage, client: sluice
 def test_what_can_never_fit_is_denied(stage: Stage, client: sluice.Client) -> None:
     stage.create({"gpu": 2})
     for never in (sluice.concurrency("gpu", 3), sluice.concurrency("gpu", 0), sluice.concurrency("DB_writes")):
-        with pytest.raises(ValueError, match=r"gpu|write db-writes"):
+        with pytest.raises(ValueError, match=r"gpu|use db-writes"):
             never.acquire()
-    with pytest.raises(ValueError, match="no number of slots"):
+    with pytest.raises(ValueError, match="invalid number of slots"):
         sluice.concurrency("gpu", -1)
     with pytest.raises(sluice.Denied, match="'D' is not allowed"):
         client.look("DB_writes")
@@ -145,11 +145,11 @@ def test_what_was_given_back_protects_no_block(stage: Stage, client: sluice.Clie
     slots = client.concurrency("gpu", timeout=SOON).acquire()
     with slots:
         pass
-    with pytest.raises(sluice.SlotsLost, match="given back"), slots:
+    with pytest.raises(sluice.SlotsLost, match="have been released"), slots:
         raise AssertionError
 
     async def main() -> None:
-        with pytest.raises(sluice.SlotsLost, match="given back"):
+        with pytest.raises(sluice.SlotsLost, match="have been released"):
             async with slots:
                 raise AssertionError
 
@@ -303,7 +303,7 @@ def test_a_rate_that_is_used_up_is_not_free(stage: Stage, client: sluice.Client)
         await sluice.arate_limit("api", 2)
         with pytest.raises(sluice.NotFree):
             await sluice.arate_limit("api", wait=False)
-        with pytest.raises(TimeoutError, match="come back with time"):
+        with pytest.raises(TimeoutError, match="used and refilling"):
             await sluice.arate_limit("api", timeout=0.3)
 
     asyncio.run(take())
@@ -368,7 +368,7 @@ def test_locks_by_key_and_holder(stage: Stage) -> None:
         assert not there.wait_for(key, 0.1)
         assert there.holder(key) == "a"
         assert there.is_lock_holder(key, "a")
-        with pytest.raises(ValueError, match=r"not held by b.*\(a\) has it"):
+        with pytest.raises(ValueError, match=r"not held by b.*the current holder is .*\(a\)"):
             there.release(key, "b")
         assert there.release(key, "a")
         assert not there.release(key, "a")

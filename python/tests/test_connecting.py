@@ -74,7 +74,7 @@ def test_wrong_credentials_and_contexts_are_said(stage: Stage, kubeconfig: dict[
     path.write_text(json.dumps(kubeconfig))
     with pytest.raises(PermissionError, match="log in again"):
         stage.client(kubeconfig=path, context="other").concurrency("gpu").acquire()
-    with pytest.raises(ConnectionError, match="context prod is not in the kubeconfig; there are other"):
+    with pytest.raises(ConnectionError, match="context prod is not in the kubeconfig; available contexts: other"):
         stage.client(kubeconfig=path, context="prod").concurrency("gpu").acquire()
     with pytest.raises(sluice.Unavailable, match="no current context"):
         stage.client(kubeconfig=path).look("gpu")

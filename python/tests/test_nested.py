@@ -20,13 +20,13 @@ def told(match: str) -> pytest.WarningsRecorder:
 def test_a_block_inside_a_block() -> None:
     request = sluice.concurrency("gpu", timeout=0.1)
     with sluice.embedded({"gpu": 1}), request:
-        with told("gpu, and a block around it holds 1 of 1 slots") as warned, pytest.raises(TimeoutError), request:
+        with told("gpu, but an enclosing block holds 1 of 1 slots") as warned, pytest.raises(TimeoutError), request:
             pass
         assert warned[0].filename == __file__
 
 
 def test_a_lock_inside_itself() -> None:
-    expected, lock = r"lock deploy, and a block around it holds it: end", sluice.lock("deploy", timeout=0.1)
+    expected, lock = r"lock deploy, but an enclosing block holds it; exit", sluice.lock("deploy", timeout=0.1)
     with sluice.embedded(locks=["deploy"]), lock:
         with told(expected) as first, pytest.raises(TimeoutError), lock:
             pass
@@ -71,8 +71,8 @@ def test_acquiring_twice(beside: str) -> None:
     assert ended.returncode == 0, ended.stderr
     told = [line.partition("RuntimeWarning: ")[2] for line in ended.stderr.splitlines()]
     own = [
-        "this waits for limit gpu, and this thread has acquired 1 of 1 slots already: release() that first",
-        "this waits for lock deploy, and this thread has acquired it already: release() that first",
+        "possible deadlock: waiting for limit gpu, but this thread already holds 1 of 1 slots; call release() first",
+        "possible deadlock: waiting for lock deploy, but this thread already holds it; call release() first",
     ]
     # A non-daemon thread could still release this thread's slots.
     assert list(filter(None, told)) == (own if beside == "daemon" else [])

@@ -63,7 +63,7 @@ def test_a_test_without_the_fixture_fails_if_the_suite_says_so(tmp_path: Path, a
     environment = {**os.environ, "KUBECONFIG": "/nonexistent"}
     ended = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=2 * SOON)
     told = [line.partition(" - ")[0] for line in ended.stdout.splitlines() if line.startswith(("PASSED", "FAILED"))]
-    refused = "this would take slots of a cluster: name the fixture sluice_limits"
+    refused = "this test would acquire slots on a cluster; use the sluice_limits fixture"
     # The summary repeats each error, truncated to the terminal width unless `CI` is set.
     failures, _, _ = ended.stdout.partition("short test summary info")
     assert failures.count(f"Failed: {refused}") == (0 if allowed else 2), ended.stdout

@@ -67,7 +67,7 @@ def test_a_child_owes_nothing(stage: Stage, client: sluice.Client) -> None:
 
 def test_what_cannot_have_been_spent() -> None:
     with sluice.embedded({"llm": "5/min"}) as client:
-        with pytest.raises(TypeError, match="needs a number"):
+        with pytest.raises(TypeError, match="requires a number"):
             sluice.spent("llm")  # type: ignore[call-overload]
         with pytest.raises(TypeError, match="not both"):
             sluice.spent({"llm": 1}, 2)
@@ -103,7 +103,7 @@ def test_a_minute_has_no_room_for_all_after_one() -> None:
         for name, slots in (("llm", 1), ("one", 1), ("llm", 5)):
             with pytest.raises(sluice.NotFree):
                 sluice.rate_limit(name, slots, wait=False)
-        with pytest.raises(sluice.AcquireTimeout, match="last minute"):
+        with pytest.raises(sluice.AcquireTimeout, match="one-minute window"):
             sluice.rate_limit("llm", 5, timeout=0.2)
         # A rate that is not given as a string keeps its original semantics.
         for _ in range(5):

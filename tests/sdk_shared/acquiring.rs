@@ -220,7 +220,7 @@ pub(crate) async fn two_requests_with_one_id_share_one_claim(stage: &impl Stage)
             panic!("{conflict:?}");
         };
         assert_eq!(id, "task-7");
-        assert_eq!(*detail, format!("not the same: {differs}"));
+        assert_eq!(*detail, format!("different {differs}"));
         assert_eq!(first.check(), Ok(()));
     }
     // The next request takes the claim over when the program has given up the first guard, which learns of it at once.

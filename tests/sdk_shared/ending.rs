@@ -58,7 +58,7 @@ pub(crate) async fn detached_slots_are_resumed_only_once(stage: &impl Stage) {
     assert_eq!(resumed.check(), Ok(()));
     let again = here.resume(claim).await.unwrap_err();
     let told = again.to_string();
-    assert!(told.contains("resumed already"), "{again:?}");
+    assert!(told.contains("has already been resumed"), "{again:?}");
     resumed.release().await.unwrap();
     stage.empty("gpu").await;
 }

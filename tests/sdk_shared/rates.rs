@@ -38,7 +38,7 @@ pub(crate) async fn a_used_up_rate_limit_is_full(stage: &impl Stage) {
     assert!(matches!(late, AcquireError::Timeout { .. }), "{late:?}");
     let text = late.to_string();
     assert!(
-        text.contains("2 of 2 slots are used and come back"),
+        text.contains("2 of 2 slots are used and refilling"),
         "{text}"
     );
     let cancel = CancellationToken::new();

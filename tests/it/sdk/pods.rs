@@ -195,7 +195,7 @@ async fn what_was_detached_is_resumed_in_its_pod_alone() {
     let outside = client(&world).await;
     let error = outside.resume(reference.clone()).await.unwrap_err();
     assert!(
-        matches!(&error, AcquireError::Invalid(why) if why.contains("lives as long as pod w")),
+        matches!(&error, AcquireError::Invalid(why) if why.contains("is bound to pod w")),
         "{error:?}"
     );
     let there = client_in(&world, &pod).await;
