@@ -1,11 +1,11 @@
-# Every pod of a namespace takes a slot of the limit "batch", even if its manifest does not ask for one. Users of the
-# namespace cannot opt out. Needs Kubernetes 1.36 or newer.
+# Forces every pod in a namespace to take a slot of the limit "batch", even if its manifest does not request one. Users of
+# the namespace cannot opt out. Requires Kubernetes 1.36 or newer.
 #
 #   kubectl label namespace team-a example.com/force-slots=batch
 #
-# The label names the limit, which must be in the same namespace. For a limit of another namespace, write "shared/batch"
-# into the policy instead of the label's value. If a pod already asks for other slots, it gets all of them together. A pod
-# with spec.nodeName is refused, because it cannot wait.
+# The label names the limit, which must be in the same namespace. For a limit in another namespace, hard-code its key, such
+# as "shared/batch", in the policy instead of using the label value. If a pod already requests other slots, it acquires all
+# of them together. A pod that sets spec.nodeName is denied, because it cannot wait.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -23,7 +23,7 @@ spec:
       operations: [CREATE]
       resources: [pods]
   matchConditions:
-  # Mirror pods of static pods already run on a node, so they cannot wait. Only nodes create them.
+  # Mirror pods represent static pods that are already running on a node, so they cannot wait. Only nodes create them.
   - name: not-a-mirror-pod
     expression: >-
       !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({})
@@ -34,8 +34,8 @@ spec:
   - name: asked
     expression: object.metadata.?annotations[?'sluice.dev/slots'].orValue('')
   mutations:
-  # This policy also adds the gate and the label. Sluice's own policy may have run earlier, when the pod had no annotation
-  # yet, and is not run again. Running this policy twice gives the same result.
+  # This policy also adds the gate and the label, because Sluice's policy may have run before the annotation was added
+  # and is not reinvoked. The mutation is idempotent.
   - patchType: ApplyConfiguration
     applyConfiguration:
       expression: >-
@@ -59,7 +59,7 @@ metadata:
 spec:
   policyName: force-slots
 ---
-# The request of a waiting pod may be edited; this slot may not be edited away.
+# Users can edit the request of a waiting pod. This policy prevents them from removing the forced slot.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

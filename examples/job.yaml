@@ -1,5 +1,5 @@
-# 24 pods share the three slots of the limit `matlab` (examples/limits.yaml). All 24 are created at once. A waiting pod has
-# no node, pulls no image and runs no container. Each runs for half a minute, so all of it takes four minutes.
+# 24 pods share the three slots of the limit `matlab` (examples/limits.yaml). All 24 are created immediately. A waiting pod
+# has no node, pulls no image and runs no container. Each pod runs for 30 seconds, so the Job takes four minutes.
 #
 #   kubectl apply -f examples/job.yaml
 #   kubectl get pods -l job-name=simulate     # STATUS is SchedulingGated while they wait
@@ -14,8 +14,8 @@ spec:
   template:
     metadata:
       annotations:
-        # One slot for each pod. "matlab=2, licences/ansys" asks for two slots of matlab and one of the limit ansys in the
-        # namespace licences.
+        # One slot per pod. "matlab=2, licences/ansys" would request two slots of matlab and one slot of the limit ansys
+        # in the namespace licences.
         sluice.dev/slots: matlab
     spec:
       restartPolicy: Never

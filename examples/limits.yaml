@@ -1,4 +1,4 @@
-# Limits and a lock for a first try. examples/job.yaml has pods that wait for them.
+# Example limits and a lock to get started. examples/job.yaml creates pods that wait for slots.
 #
 #   kubectl apply -f examples/limits.yaml
 #   kubectl get climit,locks.sluice.dev
@@ -11,8 +11,8 @@ metadata:
 spec:
   slots: 3
 ---
-# Two slots for each worker. The pod label sluice.dev/worker names the worker. Sluice creates the limit of worker-1 (the
-# object build--worker-1) when a pod first needs it, and deletes it after ten minutes without use.
+# Two slots per worker. The pod label sluice.dev/worker names the worker. Sluice creates the limit for worker-1 (the
+# object build--worker-1) when a pod first needs it, and deletes it after it has been idle for ten minutes.
 apiVersion: sluice.dev/v1alpha1
 kind: ConcurrencyLimit
 metadata:

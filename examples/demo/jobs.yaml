@@ -1,7 +1,7 @@
-# More work for the demo, beside examples/job.yaml: builds that take turns on each worker, and deployments that take turns
-# at a lock. The limits are those of examples/limits.yaml.
+# Additional demo workloads, used with examples/job.yaml: builds that are limited per worker, and deployments that are
+# serialized by a lock. The limits are defined in examples/limits.yaml.
 #
-# The label of a pod says which worker's slots the pod needs. The node selector makes the scheduler run it on that worker.
+# The pod label selects the worker whose slots the pod uses. The node selector schedules the pod on that worker.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -40,7 +40,7 @@ spec:
         image: busybox
         command: [sleep, "5"]
 ---
-# The bigger machine: four at a time.
+# A larger worker, which runs four builds at a time.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,14 +1,15 @@
-//! Limits, a family and a lock at work on a real control plane: `cargo run --example demo`.
+//! Demonstrates limits, a family and a lock on a real control plane: `cargo run --example demo`.
 //!
-//! Starts etcd, kube-apiserver and kube-scheduler (the first run builds them from source, which takes minutes), applies
-//! `install.yaml` and `examples/limits.yaml`, and lets the pods of `examples/job.yaml` and `examples/demo/jobs.yaml` take
-//! turns while a picture moves. Where the output is not a terminal, it prints a line for each change. At the end it reads
-//! back from etcd all that was ever written and says what it found. It exits with an error when a limit was ever
-//! exceeded, or when not all pods succeeded in time.
+//! Starts etcd, kube-apiserver and kube-scheduler (the first run builds them from source, which
+//! takes minutes), applies `install.yaml` and `examples/limits.yaml`, and runs the pods of
+//! `examples/job.yaml` and `examples/demo/jobs.yaml` with a live progress display. If stdout is not
+//! a terminal, prints one line per change instead. Finally, checks the full write history in etcd
+//! and prints a summary. Exits with an error if a limit was ever exceeded, or if any pod did not
+//! succeed in time.
 //!
-//! `record.py` beside this file makes `docs/demo.svg` of a run.
+//! `record.py` in this directory records a run as `docs/demo.svg`.
 //!
-//! Only the nodes are not real. They start no processes, so an annotation says how long each pod runs.
+//! Only the nodes are fake. They start no processes, so an annotation sets how long each pod runs.
 
 mod page;
 mod picture;
@@ -26,14 +27,14 @@ use picture::Picture;
 use snapshot::Snapshot;
 use stage::Stage;
 
-/// Any error ends the demo with a message.
+/// Any error aborts the demo with a message.
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 /// How long each pod runs.
 const RUN_FOR: &str = "1800ms";
-/// How long all pods together may take; they take about 20 seconds.
-const PATIENCE: Duration = Duration::from_secs(180);
-/// How often the picture moves.
+/// Timeout for all pods to finish. They normally take about 20 seconds.
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// Refresh interval of the display.
 const FRAME: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
@@ -63,14 +64,14 @@ async fn run() -> Result<()> {
     println!("Installing Sluice: install.yaml.");
     stage.install().await?;
     let (stop, stopped) = watch::channel(false);
-    // With the rights of the ServiceAccount that its Deployment gives it, and nothing more.
+    // Run with only the permissions of the controller's ServiceAccount.
     let kubeconfig = stage.controller_kubeconfig().await?;
     let running = tokio::spawn(async move { run_controller(&kubeconfig, stopped).await });
     println!("Creating limits and a lock: examples/limits.yaml.");
     stage.apply("examples/limits.yaml").await?;
     let before = stage.plane.api_requests().await?;
     let page = page::open(&stage)?;
-    println!("The same in a browser, as long as this runs: {}", page.link);
+    println!("Web UI (while the demo runs): {}", page.link);
     println!("Creating the pods of examples/job.yaml and examples/demo/jobs.yaml.\n");
     let jobs = ["examples/job.yaml", "examples/demo/jobs.yaml"];
     let pods = stage.create_pods(&jobs, RUN_FOR).await?;
@@ -84,7 +85,7 @@ async fn run() -> Result<()> {
     Ok(())
 }
 
-/// Shows the pods until all have succeeded.
+/// Displays progress until all pods have succeeded.
 async fn watch_them_run(stage: &Stage, pods: usize) -> Result<()> {
     let start = Instant::now();
     let mut picture = Picture::new();
@@ -94,11 +95,11 @@ async fn watch_them_run(stage: &Stage, pods: usize) -> Result<()> {
         if snapshot.succeeded() == pods {
             return Ok(());
         }
-        if snapshot.failed() > 0 || start.elapsed() > PATIENCE {
+        if snapshot.failed() > 0 || start.elapsed() > TIMEOUT {
             let done = snapshot.succeeded();
             let log = stage.log_path();
             return Err(format!(
-                "{done} of {pods} pods succeeded within {:.0} s, {} failed; the controller's log is {}",
+                "{done} of {pods} pods succeeded within {:.0} s and {} failed; see the controller log at {}",
                 start.elapsed().as_secs_f64(),
                 snapshot.failed(),
                 log.display()

@@ -1,5 +1,5 @@
-//! Serves the page of `sluice ui` from a second process of this program. Cargo does not build the `sluice` command for an
-//! example, but the library contains the command.
+//! Runs `sluice ui` by re-executing this binary. Cargo does not build the `sluice` binary for an
+//! example, but the library contains the CLI.
 
 use std::process::{Command, ExitCode};
 
@@ -8,16 +8,16 @@ use sluice_testenv::Page;
 use super::Result;
 use super::stage::Stage;
 
-/// The first argument of the second process.
+/// The first argument of the child process.
 const UI: &str = "ui";
 
-/// Serves the page, if this is the second process.
+/// Serves the UI if this is the child process.
 pub(super) fn serve() -> Option<ExitCode> {
-    let asked = std::env::args().nth(1);
-    (asked.as_deref() == Some(UI)).then(|| ExitCode::from(sluice::cli::main()))
+    let argument = std::env::args().nth(1);
+    (argument.as_deref() == Some(UI)).then(|| ExitCode::from(sluice::cli::main()))
 }
 
-/// Starts the second process.
+/// Spawns the child process.
 pub(super) fn open(stage: &Stage) -> Result<Page> {
     let mut command = Command::new(std::env::current_exe()?);
     command

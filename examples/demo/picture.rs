@@ -1,4 +1,4 @@
-//! Shows snapshots: a picture that moves in a terminal, a line for each change elsewhere.
+//! Progress display: redraws in place on a terminal, and otherwise prints one line per change.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use super::snapshot::{Row, Snapshot};
 
-/// Each pod is shown as one character. Each state of a pod has a terminal colour and a character.
+/// The terminal colour and character for each pod state. Each pod is drawn as one character.
 const DONE: (&str, char) = ("2", '·');
 const RUNNING: (&str, char) = ("32", '█');
 const WAITING: (&str, char) = ("33", '░');
 const FAILED: (&str, char) = ("31", '×');
-/// Columns of the pods: those of the largest Job.
+/// Width of the progress bar: the number of pods in the largest Job.
 const BAR_WIDTH: usize = 24;
 const NAME_WIDTH: usize = 16;
 
-/// What was shown last.
+/// The display state, including the last rows printed.
 pub(super) struct Picture {
     is_terminal: bool,
     lines_on_screen: usize,
@@ -31,12 +31,12 @@ impl Picture {
         }
     }
 
-    /// Shows a snapshot, taken so long after the start.
+    /// Displays a snapshot taken `elapsed` after the start.
     pub(super) fn show(&mut self, snapshot: &Snapshot, elapsed: Duration) -> io::Result<()> {
         if self.is_terminal {
             self.draw(snapshot, elapsed)
         } else {
-            self.tell(snapshot, elapsed)
+            self.print_changes(snapshot, elapsed)
         }
     }
 
@@ -51,7 +51,8 @@ impl Picture {
             lines.push(format!("  {key:NAME_WIDTH$}{}  {}", bar(row), figures(row)));
         }
         let mut out = io::stdout().lock();
-        // Back to the first line of the last picture; every line is cleared before it is written.
+        // Move the cursor to the top of the previous frame. Each line is cleared before it is
+        // written.
         if self.lines_on_screen > 0 {
             write!(out, "\x1b[{}A", self.lines_on_screen)?;
         }
@@ -62,7 +63,7 @@ impl Picture {
         out.flush()
     }
 
-    fn tell(&mut self, snapshot: &Snapshot, elapsed: Duration) -> io::Result<()> {
+    fn print_changes(&mut self, snapshot: &Snapshot, elapsed: Duration) -> io::Result<()> {
         let mut out = io::stdout().lock();
         for (key, row) in &snapshot.rows {
             if self.last.get(key) != Some(row) {
@@ -102,7 +103,7 @@ fn legend() -> String {
         .join("  ")
 }
 
-/// Fits, with the bar, on a line of 80 columns.
+/// Formats the counts of a row. Together with the bar, they fit in 80 columns.
 fn figures(row: &Row) -> String {
     let Row {
         slots,

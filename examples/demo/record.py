@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Runs the demo in a terminal and makes an animated picture of what it showed: docs/demo.svg, for the README.
+"""Runs the demo in a pseudo-terminal and records its output as an animated SVG for the README (docs/demo.svg).
 
   examples/demo/record.py [FILE]
 
-Nothing is staged: the text and its timing are those of the run. Only pauses longer than a second are cut to one. The
-terminal understands what the demo writes (see picture.rs) and no more. Where a viewer does not animate, the picture
-shows the end.
+The text and timing come from the real run, except that idle periods are capped at one second. The terminal emulator
+supports only the escape sequences that the demo uses (see picture.rs). Viewers without animation show the last frame.
 """
 
 import codecs
@@ -26,7 +25,7 @@ COMMAND = ["cargo", "run", "--quiet", "--example", "demo"]
 PROMPT = "$ cargo run --example demo"
 COLUMNS, ROWS = 110, 30
 PAUSE_MAX = 1.0
-# How long the end stays before the picture begins again, in seconds.
+# How long the last frame is displayed before the animation repeats, in seconds.
 END = 6.0
 CHARACTER, LINE, MARGIN = 8.4, 20, 16
 COLOURS = {"": "#c9d1d9", "2": "#6e7681", "31": "#f85149", "32": "#3fb950", "33": "#d29922"}
@@ -34,7 +33,7 @@ ESCAPE = re.compile(r"\x1b\[(\d*)([A-Za-z])|(\r)|(\n)|([^\x1b\r\n]+)")
 
 
 class Screen:
-    """Lines of (colour, text) runs, and since when each line has been as it is."""
+    """A minimal terminal emulator: lines of (colour, text) runs, and the time at which each line last changed."""
 
     def __init__(self):
         self.lines, self.row, self.colour = [], 0, ""
@@ -56,7 +55,7 @@ class Screen:
                 self.lines[self.row].append((self.colour, run))
 
     def take(self, before, now):
-        """Notes which lines are no longer what they were in `before`."""
+        """Records the lines that have changed since `before`."""
         for row in range(max(len(before), len(self.lines))):
             old = before[row] if row < len(before) else []
             new = self.lines[row] if row < len(self.lines) else []
@@ -67,7 +66,7 @@ class Screen:
 
 
 def record():
-    """Runs the demo and gives what was shown, as (row, from, until, runs), and how long it took."""
+    """Runs the demo and returns the displayed lines, as (row, from, until, runs), and the total duration."""
     master, slave = pty.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", ROWS, COLUMNS, 0, 0))
     child = subprocess.Popen(COMMAND, cwd=ROOT, stdout=slave, stderr=subprocess.DEVNULL, stdin=slave)
@@ -79,7 +78,7 @@ def record():
     while True:
         try:
             read = os.read(master, 65536)
-        except OSError:  # Linux says so when the last writer is gone.
+        except OSError:  # Linux reports EIO after the last writer closes the terminal.
             break
         if not read:
             break
@@ -90,14 +89,14 @@ def record():
         screen.write(decoder.decode(read))
         screen.take(before, now)
     if child.wait() != 0:
-        sys.exit("record.py: the demo failed; run it by itself to see why")
+        sys.exit("record.py: the demo failed; run `cargo run --example demo` to see the error")
     end = now + END
     left = [(row, screen.changed_at[row], end, line) for row, line in enumerate(screen.lines) if line]
     return screen.shown + left, end
 
 
 def text(row, runs):
-    """Gives the text elements of a line: one for each piece between wide gaps, which XML would shrink."""
+    """Returns the SVG text elements of a line, split at repeated spaces because XML would collapse them."""
     column, elements = 0, []
     for colour, run in runs:
         for piece in re.finditer(r"\S+(?: \S+)*", run):
@@ -112,7 +111,7 @@ def text(row, runs):
 
 
 def draw(shown, end):
-    """Gives the SVG: one group for each state of a line, visible for its time."""
+    """Returns the SVG, with one group per version of a line, visible while that version was displayed."""
     rows = max(row for row, *_ in shown) + 1
     width, height = 2 * MARGIN + COLUMNS * CHARACTER, 2 * MARGIN + rows * LINE + 6
     groups = []
@@ -137,7 +136,7 @@ def draw(shown, end):
         [
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height}" font-size="14"'
             ' font-family="ui-monospace, SFMono-Regular, Menlo, Consolas, monospace">',
-            "<title>Pods take turns at limits and a lock: a run of the demo</title>",
+            "<title>Demo recording: pods queue for limits and a lock</title>",
             f'<rect width="{width:.0f}" height="{height}" rx="8" fill="#0d1117"/>',
             *groups,
             "</svg>\n",

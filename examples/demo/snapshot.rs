@@ -1,4 +1,4 @@
-//! One look at the limits, the lock and their pods.
+//! A snapshot of the limits, the lock and their pods.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +11,34 @@ use sluice::api::{ConcurrencyLimit, Key, Lock, names};
 use super::Result;
 use super::stage::Stage;
 
-/// Limits and locks by key, in order.
+/// Limits and locks, sorted by key.
 #[derive(Default)]
 pub(super) struct Snapshot {
     pub(super) rows: BTreeMap<String, Row>,
 }
 
-/// A limit or lock and the pods that ask for it.
+/// A limit or lock and the pods that request it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
-    /// Slots of a limit; one of a lock, which is never shared here.
+    /// The capacity of a limit, or 1 for a lock, which the demo never shares.
     pub(super) slots: i32,
-    /// Slots taken, by the status of the limit or lock.
+    /// Slots in use, according to the status of the limit or lock.
     pub(super) held: i32,
-    /// Pods that still have the gate.
+    /// Pods that are still gated.
     pub(super) waiting: usize,
-    /// Pods without the gate that have not ended.
+    /// Ungated pods that have not terminated.
     pub(super) running: usize,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
 }
 
 impl Snapshot {
-    /// Reads everything once.
+    /// Lists the limits, locks and pods.
     pub(super) async fn take(stage: &Stage) -> Result<Self> {
         let mut snapshot = Self::default();
         for limit in list::<ConcurrencyLimit>(stage).await? {
-            // A family has no slots of its own: those of its workers are limits too.
+            // Skip families: their slots belong to the derived per-worker limits, which are also
+            // listed.
             if limit.spec.per_worker.is_none() {
                 let row = snapshot.row(key_of(&limit.name_any()));
                 row.slots = limit.spec.slots;
@@ -50,7 +51,7 @@ impl Snapshot {
             row.held = lock.status.map_or(0, |status| status.in_use);
         }
         for pod in list::<Pod>(stage).await? {
-            if let Some(key) = asked_for(&pod) {
+            if let Some(key) = requested_key(&pod) {
                 snapshot.row(key).count(&pod);
             }
         }
@@ -96,13 +97,13 @@ where
     Ok(api.list(&ListParams::default()).await?.items)
 }
 
-/// The key that an object serves, as people write it.
+/// Returns the key for an object name, as users write it.
 fn key_of(object_name: &str) -> String {
     Key::from_object_name(object_name).map_or(object_name.to_owned(), |key| key.to_string())
 }
 
-/// The one limit or lock that a pod of the demo asks for.
-fn asked_for(pod: &Pod) -> Option<String> {
+/// Returns the key of the single limit or lock that a demo pod requests.
+fn requested_key(pod: &Pod) -> Option<String> {
     let annotations = pod.annotations();
     let key = annotations
         .get(names::SLOTS)

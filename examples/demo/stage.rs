@@ -1,5 +1,5 @@
-//! The stage of the demo: a control plane with three nodes, Sluice installed from `install.yaml`, and the manifests of
-//! `examples/`.
+//! The demo environment: a control plane with three nodes, Sluice installed from `install.yaml`,
+//! and the manifests in `examples/`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,18 +16,20 @@ use sluice_testenv::{ControlPlane, FakeNodes, NodeOptions, Options, kubelet};
 
 use super::Result;
 
-/// Namespace and ServiceAccount of the controller, as `install.yaml` names them.
+/// The controller's namespace and ServiceAccount, as defined in `install.yaml`.
 const SYSTEM: &str = "sluice-system";
 const ACCOUNT: &str = "sluice";
-/// Workers of the family: each is a node.
+/// The family's workers, one per node.
 const NODES: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
-/// How long the server may take to serve a new kind, or to enforce a new policy. It takes about a second.
-const SERVER_PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for the API server to serve a new kind or enforce a new policy. This normally takes
+/// about a second.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// The first minor version that serves mutating admission policies as `v1`. The control plane has those of older ones switched on.
+/// The first minor version that serves mutating admission policies as `v1`. On older versions, the
+/// control plane enables the beta API.
 const SERVES_MUTATING_POLICIES: u32 = 36;
 
-/// A control plane, and the namespace of the pods.
+/// A control plane and the namespace for the demo pods.
 pub(super) struct Stage {
     pub(super) plane: ControlPlane,
     pub(super) client: Client,
@@ -55,19 +57,19 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Where the controller's log goes.
+    /// Returns the path of the controller log.
     pub(super) fn log_path(&self) -> PathBuf {
         self.plane.directory().join("sluice.log")
     }
 
-    /// Installs Sluice. Its Deployment stays without pods, because this control plane has no controller manager; the same
-    /// controller runs in this process.
+    /// Installs Sluice. Its Deployment gets no pods, because this control plane has no controller
+    /// manager; the controller runs in this process instead.
     pub(super) async fn install(&self) -> Result<()> {
         self.apply("install.yaml").await?;
         self.pods_are_gated().await
     }
 
-    /// The kubeconfig of the controller's own ServiceAccount.
+    /// Returns a kubeconfig for the controller's ServiceAccount.
     pub(super) async fn controller_kubeconfig(&self) -> Result<PathBuf> {
         let plane = &self.plane;
         Ok(plane
@@ -75,7 +77,7 @@ impl Stage {
             .await?)
     }
 
-    /// Applies every object of a file, as `kubectl apply --server-side -f` would.
+    /// Applies every object in a file, like `kubectl apply --server-side -f`.
     pub(super) async fn apply(&self, path: &str) -> Result<()> {
         let version = self.client.apiserver_version().await?;
         let minor = version.minor.trim_end_matches('+').parse().unwrap_or(0);
@@ -98,8 +100,9 @@ impl Stage {
         Ok(())
     }
 
-    /// Creates the pods of the Jobs in these files, all at the same time, as the Job controller would. They run for
-    /// `run_for`, which stands in for the command that no fake node starts. Returns how many there are.
+    /// Creates the pods of each Job in `paths` concurrently, as the Job controller would, and
+    /// returns the number of pods. Fake nodes do not run commands, so each pod runs for `run_for`
+    /// instead.
     pub(super) async fn create_pods(&self, paths: &[&str], run_for: &str) -> Result<usize> {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let mut created = 0;
@@ -119,10 +122,10 @@ impl Stage {
         Ok(created)
     }
 
-    /// The API that an object belongs to. Waits for it, because the server serves a new kind a moment after its definition
-    /// was created.
+    /// Returns the API for an object. Polls discovery, because a new kind is served only shortly
+    /// after its CRD is created.
     async fn api_of(&self, object: &DynamicObject) -> Result<Api<DynamicObject>> {
-        let types = object.types.as_ref().ok_or("an object without a kind")?;
+        let types = object.types.as_ref().ok_or("manifest has no kind")?;
         let kind = GroupVersionKind::try_from(types)?;
         let found = async {
             loop {
@@ -132,9 +135,15 @@ impl Stage {
                 }
             }
         };
-        let (resource, capabilities) = tokio::time::timeout(SERVER_PATIENCE, found)
-            .await
-            .map_err(|_| format!("the API server does not serve {}", types.kind))?;
+        let (resource, capabilities) =
+            tokio::time::timeout(SERVER_TIMEOUT, found)
+                .await
+                .map_err(|_| {
+                    format!(
+                        "timed out waiting for the API server to serve {}",
+                        types.kind
+                    )
+                })?;
         let client = self.client.clone();
         Ok(match capabilities.scope {
             Scope::Cluster => Api::all_with(client, &resource),
@@ -158,25 +167,25 @@ impl Stage {
         };
         let gated = async {
             loop {
-                // The API server refuses the pod while it enforces only some of the policies.
-                let answer = pods.create(&dry_run, &pod).await;
-                let spec = answer.ok().and_then(|pod| pod.spec);
+                // The API server denies the pod while only some of the policies are in effect.
+                let response = pods.create(&dry_run, &pod).await;
+                let spec = response.ok().and_then(|pod| pod.spec);
                 if spec.is_some_and(|spec| spec.scheduling_gates.is_some()) {
                     return;
                 }
                 tokio::time::sleep(POLL).await;
             }
         };
-        tokio::time::timeout(SERVER_PATIENCE, gated)
+        tokio::time::timeout(SERVER_TIMEOUT, gated)
             .await
-            .map_err(|_| "no pod was gated within a minute of the installation".into())
+            .map_err(|_| "no pod was gated within one minute of installing Sluice".into())
     }
 }
 
 fn read_manifests(path: &str) -> Result<Vec<Value>> {
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path))?;
     let documents = serde_yaml::Deserializer::from_str(&text).map(Value::deserialize);
-    // A file may begin with comments alone.
+    // A document that contains only comments parses as null.
     let objects = documents.filter(|document| !matches!(document, Ok(Value::Null)));
     Ok(objects.collect::<Result<_, _>>()?)
 }

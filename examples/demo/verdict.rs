@@ -1,4 +1,4 @@
-//! Checks what really happened: reads every version of every limit, lock and pod from etcd, after the run.
+//! Verifies the run by checking every version of every limit, lock and pod in etcd.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,10 +13,10 @@ use sluice_testenv::RequestKind;
 use super::Result;
 use super::stage::Stage;
 
-/// Returns a summary of what was checked. Fails when a limit was ever exceeded, or anything else that Sluice promises was
-/// broken.
+/// Checks the history and returns a summary. Fails if a limit was ever exceeded or any other
+/// invariant was violated.
 ///
-/// `before` is what the API server had counted before the first pod.
+/// `before` holds the API server's request counts from before the first pod was created.
 pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) -> Result<String> {
     let requests = stage.plane.api_requests().await?;
     let events = Api::<Event>::namespaced(stage.client.clone(), &stage.namespace)
@@ -32,11 +32,11 @@ pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) ->
     violations.extend(check_quiescent(&history, &nothing));
     if let Some(first) = violations.first() {
         let count = violations.len();
-        return Err(format!("{count} violations, the first: {first}").into());
+        return Err(format!("found {count} violations; the first is: {first}").into());
     }
     let summary = history.summary();
     if summary.grants == 0 {
-        return Err("etcd shows no grant, so nothing was checked".into());
+        return Err("the etcd history contains no grants, so nothing was checked".into());
     }
     let mut text = format!(
         "Checked {} versions of limits, locks and pods in etcd: no limit was ever exceeded.\n",
@@ -44,7 +44,8 @@ pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) ->
     );
     for (place, limit) in &summary.limits {
         let capacity = limit.slots.max(1);
-        // The checker has already tested this. It is tested again for the figures that are shown.
+        // The checker has already verified this. Check it again against the figures that are
+        // printed.
         if limit.highest_running > capacity {
             return Err(format!("{place}: {} of {capacity} running", limit.highest_running).into());
         }
@@ -61,13 +62,13 @@ pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) ->
     let each = (statuses as f64 + grants as f64) / grants as f64;
     write!(
         text,
-        "API writes for each grant: {each:.2} ({statuses} to limits and locks, {grants} gates opened, {grants} grants), \
-         and {events} events in all."
+        "API writes per grant: {each:.2} ({statuses} to limits and locks, {grants} gates opened, {grants} grants), \
+         and {events} events in total."
     )?;
     Ok(text)
 }
 
-/// Writes to limits and locks, by the API server's own count.
+/// Returns the number of writes to limits and locks, according to the API server's metrics.
 fn writes_of_sluice(requests: &BTreeMap<RequestKind, u64>) -> u64 {
     let ours = |kind: &RequestKind| {
         kind.is_write() && ["concurrencylimits", "locks"].contains(&kind.resource.as_str())

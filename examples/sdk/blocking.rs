@@ -1,4 +1,4 @@
-//! The same as `async.rs` for a program without a runtime of its own.
+//! The blocking equivalent of `async.rs`, for applications without an async runtime.
 //!
 //! ```sh
 //! kubectl apply -f examples/limits.yaml        # the limit matlab, the lock production
@@ -24,9 +24,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .timeout(Duration::from_secs(60))
         .acquire()
         .wait()?;
-    println!("holds {:?}", slots.tokens());
+    println!("holding {:?}", slots.tokens());
     for step in 1..=3 {
-        // Before each step that must not be done without the slots.
+        // Check before each step that requires the slots.
         slots.check()?;
         println!("step {step}, fenced by {:?}", slots.token(&lock));
         std::thread::sleep(Duration::from_millis(100));

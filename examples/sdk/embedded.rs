@@ -1,4 +1,5 @@
-//! The whole SDK inside one process: no cluster, no API server, the same ledger.
+//! Uses the SDK with embedded limits: the same ledger runs in-process, without a cluster or API
+//! server.
 //!
 //! ```sh
 //! cargo run --example embedded --no-default-features --features embedded
@@ -37,18 +38,21 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for task in tasks {
         task.await??;
     }
-    println!("at most {} at once", most.load(Ordering::SeqCst));
+    println!(
+        "at most {} tasks ran concurrently",
+        most.load(Ordering::SeqCst)
+    );
 
-    // While the lock is held, another request for it is refused immediately.
+    // While the lock is held, `try_acquire` fails immediately.
     let held = client.request().lock("production").acquire().await?;
     match client.request().lock("production").try_acquire().await {
-        Ok(_) => println!("nobody holds the lock"),
+        Ok(_) => println!("the lock was free"),
         Err(error) => println!("{error}"),
     }
     held.release().await?;
     client.rate_limit("api").occupy(5).acquire().await?;
 
     let report = client.close(Duration::from_secs(5)).await;
-    println!("clean end: {}", report.is_clean());
+    println!("clean shutdown: {}", report.is_clean());
     Ok(())
 }

@@ -1,11 +1,12 @@
-//! Locks by key and holder, with the calls of Prefect's lock managers.
+//! Locks identified by key and holder, with the same methods as Prefect's lock managers.
 //!
 //! ```sh
-//! kubectl apply -f examples/limits.yaml        # has the lock production
+//! kubectl apply -f examples/limits.yaml        # creates the lock production
 //! cargo run --example lock                     # or: -- LOCK
 //! ```
 //!
-//! Where a guard and a fencing token are wanted, `client.request().lock("production")` is simpler: see `async.rs`.
+//! If you want a guard and a fencing token, `client.request().lock("production")` is simpler; see
+//! `async.rs`.
 
 use std::time::Duration;
 
@@ -20,31 +21,34 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // This works with code that accepts any `LockManager`.
     let locks: Box<dyn LockManager> = Box::new(client.lock_manager());
-    let patience = Some(Duration::from_secs(60));
-    if !locks.acquire(&key, "run-7", patience, None).await? {
-        println!("{key} was not free within a minute");
+    let timeout = Some(Duration::from_secs(60));
+    if !locks.acquire(&key, "run-7", timeout, None).await? {
+        println!("timed out after one minute waiting for {key}");
         return Ok(());
     }
     println!(
-        "run-7 has {key}: {}",
+        "run-7 holds {key}: {}",
         locks.is_lock_holder(&key, "run-7").await?
     );
 
-    // A timeout of zero means a single attempt. If the lock is not free, the answer is `false`, and not an error.
+    // A zero timeout makes a single attempt. If the lock is not free, the result is `false` rather
+    // than an error.
     let second = locks
         .acquire(&key, "run-8", Some(Duration::ZERO), None)
         .await?;
-    println!("run-8 has it: {second}");
+    println!("run-8 acquired {key}: {second}");
 
-    // A holder cannot release the lock of another holder.
+    // A holder cannot release another holder's lock.
     match locks.release(&key, "run-8").await {
-        Err(LockError::NotHolder { .. }) => println!("run-8 released nothing"),
+        Err(LockError::NotHolder { .. }) => {
+            println!("run-8 cannot release {key}: it is not the holder")
+        }
         Err(error) => return Err(error.into()),
-        Ok(()) => return Err("a stranger has released the lock".into()),
+        Ok(()) => return Err("run-8 released a lock that it did not hold".into()),
     }
     locks.release(&key, "run-7").await?;
 
     // Waits until the lock is free, but does not acquire it.
-    println!("free: {}", locks.wait_for(&key, patience).await?);
+    println!("free: {}", locks.wait_for(&key, timeout).await?);
     Ok(())
 }

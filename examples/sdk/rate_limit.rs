@@ -1,11 +1,11 @@
-//! Calls to another company's API, no faster than it allows, over all processes together.
+//! Rate-limits calls to a third-party API across all processes.
 //!
 //! ```sh
 //! kubectl apply -f - <<END
 //! apiVersion: sluice.dev/v1alpha1
 //! kind: ConcurrencyLimit
 //! metadata: {name: api}
-//! spec: {slots: 5, decay: {slots: 2, perSeconds: 1}}      # a burst of five, then two a second
+//! spec: {slots: 5, decay: {slots: 2, perSeconds: 1}}      # a burst of five, then two per second
 //! END
 //! cargo run --example rate_limit                           # or: -- LIMIT CALLS
 //! ```
@@ -22,20 +22,22 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let client = Client::try_default().await?;
     let _drain = client.drain_guard(Duration::from_secs(10));
-    let begun = Instant::now();
+    let start = Instant::now();
     for call in 1..=calls {
-        // Waits in the queue. There is nothing to release: the slots come back by themselves with time.
+        // Waits in the queue. There is nothing to release, because the slots refill over time.
         client
             .rate_limit(&*limit)
             .timeout(Duration::from_secs(60))
             .acquire()
             .await?;
-        println!("{:5.1} s: call {call}", begun.elapsed().as_secs_f64());
+        println!("{:5.1} s: call {call}", start.elapsed().as_secs_f64());
     }
-    // Takes three slots together, if they are free at this moment.
+    // Takes three slots atomically, but only if they are available now.
     match client.rate_limit(&*limit).occupy(3).try_acquire().await {
-        Ok(()) => println!("three more at once"),
-        Err(TryAcquireError::Full { detail, .. }) => println!("not three more at once: {detail}"),
+        Ok(()) => println!("acquired three more slots"),
+        Err(TryAcquireError::Full { detail, .. }) => {
+            println!("three more slots are not available: {detail}")
+        }
         Err(error) => return Err(error.into()),
     }
     Ok(())

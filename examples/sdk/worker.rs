@@ -1,5 +1,5 @@
-//! A pipeline with one step that is limited on each machine: downloads are not limited, but only two trainings run at a
-//! time on each worker. One limit with `perWorker` serves all machines.
+//! A pipeline with a per-worker limit on one step: downloads are unlimited, but each worker runs at
+//! most two training jobs at a time. A single limit with `perWorker` covers all workers.
 //!
 //! ```sh
 //! kubectl apply -f - <<END
@@ -11,7 +11,8 @@
 //! SLUICE_WORKER=worker-1 cargo run --example worker        # or: -- FAMILY JOBS
 //! ```
 //!
-//! In a pod the worker is its label `sluice.dev/worker`, mounted at `/etc/podinfo/labels` by the downward API.
+//! In a pod, the worker name comes from the `sluice.dev/worker` label, which the downward API
+//! mounts at `/etc/podinfo/labels`.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let client = Client::try_default().await?;
     let _drain = client.drain_guard(Duration::from_secs(10));
-    // If the worker has no name, this is an error. There is no worker called "default".
+    // Fails if no worker name is configured; there is no default worker.
     let worker = client.worker(None)?;
     println!("worker {}", worker.name());
 
@@ -39,14 +40,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn run(worker: Worker, family: String, job: u32) -> Result<(), AcquireError> {
-    println!("job {job}: downloads");
+    println!("job {job}: downloading");
     tokio::time::sleep(Duration::from_millis(50)).await;
 
     let slots = worker.concurrency(&*family).acquire().await?;
-    println!("job {job}: trains, {:?}", slots.tokens());
+    println!("job {job}: training, {:?}", slots.tokens());
     tokio::time::sleep(Duration::from_millis(200)).await;
-    drop(slots); // given back in the background; the next step needs none
+    drop(slots); // released in the background; the next step needs no slots
 
-    println!("job {job}: saves");
+    println!("job {job}: saving");
     Ok(())
 }

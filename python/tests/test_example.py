@@ -19,7 +19,7 @@ def test_the_tour(capsys: pytest.CaptureFixture[str]) -> None:
     runpy.run_path(str(Path(__file__).parents[2] / "examples/python/tour.py"))
     lines = capsys.readouterr().out.splitlines()
     assert [line.split(" with ")[0] for line in lines[:3]] == ["epoch 0", "epoch 1", "epoch 2"]
-    assert lines[3:] == ["HELLO 3 deployed for 42 I lead done", "later"]
+    assert lines[3:] == ["HELLO 3 deployed for 42 elected done", "later"]
 
 
 def test_the_recipe_for_a_laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
