@@ -73,11 +73,11 @@ pub(super) async fn check_periodically(
 
 fn log_missing(missing: &str) {
     if missing.is_empty() {
-        info!("all admission policies are enforced again");
+        info!("all admission policies are in force again");
     } else {
         warn!(
             %missing,
-            "admission policies are not enforced, so pods may run without their slots; install or upgrade the chart"
+            "admission policies are not in force, so pods may run without their slots; install or upgrade the chart"
         );
     }
 }

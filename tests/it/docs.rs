@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 
 use sluice::ledger::Reason;
 
-use sluice::ledger::Reason;
-
 use crate::support::{repository, text_of};
 
 /// Finds all files below a folder that have this extension.
@@ -155,14 +153,6 @@ fn every_reason_and_every_metric_is_explained() {
             "{document} does not explain {missing:#?} of {source}"
         );
     }
-}
-
-#[test]
-fn every_reason_of_a_request_is_explained() {
-    let explained = text_of("docs/reasons.md");
-    let is_missing = |reason: &&Reason| !explained.contains(&format!("`{reason}`"));
-    let missing: Vec<&Reason> = Reason::ALL.iter().filter(is_missing).collect();
-    assert!(missing.is_empty(), "docs/reasons.md lacks {missing:?}");
 }
 
 #[test]

@@ -109,11 +109,11 @@ reasons! {
         Trusted: "no problem found",
     }
     Unguarded, true: {
-        PoliciesMissing: "an admission policy is not in effect: pods may run without their slots, and users who can patch pods or claims can change Sluice's state on them",
+        PoliciesMissing: "an admission policy is not in force: pods may run without their slots, and users who can patch pods or claims can change Sluice's state on them",
         CrdsOutdated: "the CustomResourceDefinitions are older than the controller; the message lists the fields that the API server drops or rejects",
     }
     Unguarded, false: {
-        PoliciesPresent: "the admission policies are in effect",
+        PoliciesPresent: "the admission policies are in force",
     }
 }
 

@@ -145,8 +145,8 @@ fn request_problem(snapshot: &LiveSnapshot, group: &BlockedRequests) -> Option<P
 /// health is unknown.
 ///
 /// A known outage is displayed as a warning above every view instead ([`LiveSnapshot::warnings`]).
-fn unresponsive_controller(picture: &LiveSnapshot, namespace: Option<&str>) -> Option<ProblemRow> {
-    let cluster = &picture.cluster;
+fn unresponsive_controller(live: &LiveSnapshot, namespace: Option<&str>) -> Option<ProblemRow> {
+    let cluster = &live.cluster;
     let waiting = cluster.requests.values().filter(|read| {
         let of = read.view.namespace.as_str();
         !read.view.is_gate_open()
@@ -158,7 +158,7 @@ fn unresponsive_controller(picture: &LiveSnapshot, namespace: Option<&str>) -> O
     (status.reason() == Reason::NoController).then(|| ProblemRow {
         who: ALL_REQUESTS.to_owned(),
         command: "sluice check".to_owned(),
-        first: request_row::found(picture, first),
+        first: request_row::found(live, first),
         reason: status.reason.into_owned(),
         message: status.message,
     })

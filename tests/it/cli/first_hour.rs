@@ -224,7 +224,7 @@ async fn pods_are_found_by_what_people_call_them() {
     let answer = shown(&world, "why cronjob/report");
     assert_eq!(answer["reason"], "WaitingForSlots", "{answer}");
     let notes = answer["notes"].to_string();
-    assert!(notes.contains("its newest Job, Job report-2931"), "{notes}");
+    assert!(notes.contains("its latest run, Job report-2931"), "{notes}");
 
     let pod = world.pod("web").slots("gpu");
     world.deployment("web", 1, pod).await;

@@ -24,7 +24,7 @@ async fn missing_policies_are_reported_and_ungated_pods_are_counted() {
     }
     // The warning follows a grace period for policies that are still being installed.
     let log = || std::fs::read_to_string(world.controllers()[0].log()).unwrap();
-    let warning = "admission policies are not enforced";
+    let warning = "admission policies are not in force";
     world
         .eventually("the warning", async || log().contains(warning))
         .await;

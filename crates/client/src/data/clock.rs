@@ -133,8 +133,8 @@ mod tests {
     fn the_monotonic_clock_includes_suspends() {
         let up = std::fs::read_to_string("/proc/uptime").unwrap();
         let up: f64 = up.split(' ').next().unwrap().parse().unwrap();
-        let shown = SystemClock::default().now().monotonic.as_secs_f64();
-        assert!((shown - up).abs() < 5.0, "{shown} and {up}");
+        let reported = SystemClock::default().now().monotonic.as_secs_f64();
+        assert!((reported - up).abs() < 5.0, "{reported} and {up}");
     }
 
     #[test]

@@ -164,8 +164,8 @@ impl Screen {
                 limits.chain(requests).collect()
             }
             Some(View::Limit(it)) => {
-                let people = it.holders.iter().chain(&it.queue);
-                people.filter_map(request).collect()
+                let rows = it.holders.iter().chain(&it.queue);
+                rows.filter_map(request).collect()
             }
             Some(View::Why(_) | View::Gone { .. }) | None => Vec::new(),
         }
@@ -268,8 +268,8 @@ impl Screen {
         }
     }
 
-    fn table(&self, room: u16) -> Table<'_> {
-        let bar = columns::bar_width(room);
+    fn table(&self, available: u16) -> Table<'_> {
+        let bar = columns::bar_width(available);
         let (headings, rows): (&[&str], Vec<(Vec<String>, Style)>) = match &self.view {
             Some(View::Limit(limit)) => {
                 let holders = limit
@@ -281,8 +281,8 @@ impl Screen {
                     .queue
                     .iter()
                     .map(|it| self.request_cells(&position(it), it));
-                let people = holders.chain(queue).map(|it| (Vec::from(it), Style::new()));
-                (&REQUEST_COLUMNS, people.collect())
+                let rows = holders.chain(queue).map(|it| (Vec::from(it), Style::new()));
+                (&REQUEST_COLUMNS, rows.collect())
             }
             Some(View::Found(found)) => {
                 let limits = found.limits.iter().map(|it| self.limit_cells(it, bar));
@@ -300,7 +300,7 @@ impl Screen {
             Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
         };
         let texts = rows.iter().map(|(cells, _)| cells.as_slice());
-        let widths = columns::widths(headings, texts, room);
+        let widths = columns::widths(headings, texts, available);
         let rows = rows.into_iter().map(|(cells, style)| {
             let cells = cells.iter().zip(&widths);
             let cells = cells.map(|(text, width)| columns::truncate(text, *width));

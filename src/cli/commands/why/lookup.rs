@@ -43,7 +43,7 @@ pub(super) async fn read(
             let job = newest_job(server, cron).await?;
             let (read, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
-            let of = format!("{cron}: showing its newest Job, {job}{note}");
+            let of = format!("{cron}: showing its latest run, {job}{note}");
             Ok((read, Some(of)))
         }
         WhyTarget::Workload(workload) => read_workload(server, workload, priority_max).await,

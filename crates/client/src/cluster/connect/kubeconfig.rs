@@ -270,18 +270,18 @@ fn entries<T: DeserializeOwned>(
 ///
 /// Removes empty strings, which kubectl treats as unset and kube as values. Removes the line breaks
 /// that `base64` inserts and kubectl skips. Adds the fields that only kube requires.
-fn normalize(field: &str, mut said: Map<String, Value>) -> Map<String, Value> {
+fn normalize(field: &str, mut entry: Map<String, Value>) -> Map<String, Value> {
     let is_empty = |value: &Value| value.is_null() || value.as_str().is_some_and(str::is_empty);
-    for (_, value) in said.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
+    for (_, value) in entry.iter_mut().filter(|(name, _)| name.ends_with("-data")) {
         if let Value::String(encoded) = value {
             encoded.retain(|it| !matches!(it, '\n' | '\r'));
         }
     }
-    said.retain(|_, value| !is_empty(value));
+    entry.retain(|_, value| !is_empty(value));
     if field == "context" {
-        said.entry("cluster").or_insert_with(|| "".into());
+        entry.entry("cluster").or_insert_with(|| "".into());
     }
-    if let Some(Value::Object(exec)) = said.get_mut("exec") {
+    if let Some(Value::Object(exec)) = entry.get_mut("exec") {
         exec.retain(|_, value| !is_empty(value));
         let variables = exec.get_mut("env").and_then(Value::as_array_mut);
         for variable in variables.into_iter().flatten() {
@@ -291,7 +291,7 @@ fn normalize(field: &str, mut said: Map<String, Value>) -> Map<String, Value> {
             }
         }
     }
-    said
+    entry
 }
 
 fn resolve(folder: &Path, path: &mut Option<String>) {
