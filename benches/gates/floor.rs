@@ -86,6 +86,7 @@ fn open_gate(namespace: &str, pod: &BenchPod, limit: &str) -> RequestPatch {
         limit_uid: "b2b7b1b6-8a50-4d6c-9f0e-3f2f6a2d9c11".into(),
         amount: Amount::Slots(1),
         token: Token(1_795_219_200_000_000),
+        slot_names: None,
     };
     RequestPatch {
         uid: pod.uid.as_str().into(),

@@ -67,10 +67,20 @@ class Installation:
         return {pod["spec"]["nodeName"] for pod in self.controllers()}
 
     def leader_node(self) -> str:
-        def find() -> str | None:
+        node: str = self.leader()["spec"]["nodeName"]
+        return node
+
+    def kill_leader(self) -> None:
+        """Sends SIGKILL to the leader's container, so that it cannot hand over. The kubelet restarts it."""
+        pod = self.leader()
+        container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+        self.cluster.on_node(pod["spec"]["nodeName"], f"ctr -n k8s.io tasks kill --signal SIGKILL {container}")
+
+    def leader(self) -> Json:
+        def find() -> Json | None:
             leases = self.cluster.request("GET", f"/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases")
             leader = leases["items"][0]["spec"].get("holderIdentity", "")
             pods = [pod for pod in self.controllers() if leader.startswith(pod["metadata"]["name"])]
-            return pods[0]["spec"]["nodeName"] if pods else None
+            return pods[0] if pods else None
 
         return wait_for("a leader", find)

@@ -222,6 +222,11 @@ matters because most objects have none. */}}
 has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice.dev/'))
 {{- end -}}
 
+{{/* CEL: only the controller writes the pod annotation whose key is the given expression. */}}
+{{- define "sluice.isControllerKey" -}}
+({{ . }} in [{{ include "sluice.keys.controller" . }}] || {{ . }}.startsWith({{ include "sluice.keys.slotNamesPrefix" . }}))
+{{- end -}}
+
 {{- define "sluice.served" -}}
 - name: served
   expression: "{{ include "sluice.serves" . }}"

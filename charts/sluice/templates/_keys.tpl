@@ -35,3 +35,8 @@ into one list literal at no runtime cost.
 {{- define "sluice.keys.jobController" -}}
 'sluice.dev/attempt', 'sluice.dev/granted'
 {{- end -}}
+
+{{/* Prefix of the annotations with a pod's slot names, which only the controller writes. */}}
+{{- define "sluice.keys.slotNamesPrefix" -}}
+'sluice.dev/slot-names.'
+{{- end -}}

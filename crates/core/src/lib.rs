@@ -99,11 +99,11 @@ pub use data::{
     Effect, End, Epoch, Event, ExternalUsage, Extra, FamilyRef, FamilySpec, Found, Gates, Granted,
     GrantedLease, Guard, HolderKind, JobView, LOCK_UNITS, Lease, LeaseTerms, Level,
     LimitConditions, LimitKey, LimitKind, LimitObject, LimitPlace, LimitSpec, LimitState,
-    MemoryBounds, Mention, Micros, Mode, Name, Now, OpenGate, Operator, Options, Order, Owner,
-    Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase, Progress, ReleasePolicy,
-    RequestAction, RequestPatch, RequestText, RequestView, Requirement, Reuse, ReusePurpose,
-    RevokeReason, SEGMENT_SEPARATOR, Sharing, Span, Stats, StatusWrite, Tick, Token, Uid, Units,
-    Version, WriteOutcome, bounds, is_misspelt, later_format,
+    MemoryBounds, Mention, Micros, Mode, NAMES_SCHEMA, Name, NamedSlot, NamedSlots, Now, OpenGate,
+    Operator, Options, Order, Owner, Parsed, ParsedRequest, PatchKind, PatchOutcome, PodPhase,
+    Progress, ReleasePolicy, RequestAction, RequestPatch, RequestText, RequestView, Requirement,
+    Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, SlotNames, Span, Stats,
+    StatusWrite, Tick, Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
 };
 pub use ledger::{BlockedRequests, Ledger, LimitSummary, RequestState, Wait, Waiter, audit};
 pub use messages::{

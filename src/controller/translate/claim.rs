@@ -312,6 +312,7 @@ mod tests {
             limit_uid: "limit".into(),
             amount: Amount::Slots(4),
             token: Token(9),
+            slot_names: None,
         };
         let operations = claim_operations(&ClaimAction::Grant {
             attempt: Attempt::Number(0),

@@ -114,6 +114,7 @@ pub(super) fn lease(amount: Amount) -> Lease {
         attempt: Attempt::Number(0),
         granted_at: Micros(0),
         linger: None,
+        slot_names: None,
         extra: None,
     }
 }
@@ -160,6 +161,7 @@ fn state(kind: LimitKind, leases: Vec<Lease>) -> LimitState {
         leases,
         fenced: true,
         open: false,
+        next_name: None,
         level: Some(Level {
             parts: 1,
             parts_per_slot: 1_000,
@@ -286,6 +288,7 @@ fn actions() -> Vec<ClaimAction> {
             limit_uid: "l".into(),
             amount,
             token: Token(9),
+            slot_names: None,
         }],
         terms: LeaseTerms {
             lease: Span::seconds(60),

@@ -212,6 +212,7 @@ pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
         limit_uid: lease.uid.as_str().into(),
         amount: amount(mention.amount),
         token: Token(u64::try_from(lease.token).ok()?),
+        slot_names: None,
     })
 }
 

@@ -145,6 +145,7 @@ fn record<A: AmountWire>(status: LedgerStatus<A>, namespace: &Name) -> Result<Li
         fenced: status.fenced,
         open: status.open,
         level: None,
+        next_name: None,
         conditions: Arc::new(status.conditions.into_iter().map(condition).collect()),
         extra: extra(status.extra),
     })
@@ -172,6 +173,7 @@ fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, S
         attempt,
         granted_at: micros(&lease.granted_at),
         linger: lease.linger_seconds.map(crate::convert::seconds),
+        slot_names: None,
         extra: extra(lease.extra),
     })
 }

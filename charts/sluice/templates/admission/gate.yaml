@@ -6,7 +6,7 @@
 #
 # A copy of a pod (`kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to`, a restored backup)
 # carries the grant record of the original. That record does not apply to the new pod, so it is removed, along with the
-# original's node name. The new pod then waits like any other.
+# original's tokens, slot names and node name. The new pod then waits like any other.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -33,7 +33,8 @@ spec:
       ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }})
       && {{ include "sluice.serves" . }}
-      && ([{{ include "sluice.keys.resources" . }}, {{ include "sluice.keys.controller" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
+      && ([{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
+        || object.metadata.?annotations.orValue({}).exists(k, {{ include "sluice.isControllerKey" "k" }})
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -46,8 +47,7 @@ spec:
       [{{ include "sluice.keys.resources" . }}].exists(k, k in variables.annotations)
   - name: record
     expression: >-
-      [{{ include "sluice.keys.controller" . }}]
-        .filter(k, k in variables.annotations)
+      variables.annotations.filter(k, {{ include "sluice.isControllerKey" "k" }})
   - name: finalizers
     expression: object.metadata.?finalizers.orValue([])
   # JSON patches, because an apply configuration cannot remove fields, and some servers reject it for pods with

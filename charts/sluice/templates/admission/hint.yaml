@@ -52,7 +52,8 @@ spec:
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in [{{ include "sluice.keys.request" . }}, {{ include "sluice.keys.controller" . }}]))
+      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in [{{ include "sluice.keys.request" . }}])
+        && !{{ include "sluice.isControllerKey" "k" }})
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))

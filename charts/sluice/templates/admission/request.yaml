@@ -51,7 +51,7 @@ spec:
       variables.foreign.size() == 0
       || {{ include "sluice.bypasses" . }}
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + (variables.foreign[0] in [{{ include "sluice.keys.controller" . }}]
+      'annotation ' + variables.foreign[0] + ({{ include "sluice.isControllerKey" "variables.foreign[0]" }}
       ? ': only the Sluice controller may write it; remove it from the manifest'
       : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
       + ' if-missing and only-latest')

@@ -46,6 +46,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         lease: seconds_if_given("spec.leaseDurationSeconds", spec.lease_duration_seconds)?,
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: None,
+        names: None,
     })
 }
 
@@ -64,6 +65,7 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         lease: seconds_if_given("spec.leaseDurationSeconds", spec.lease_duration_seconds)?,
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: seconds_if_given("spec.idleSeconds", spec.idle_seconds)?,
+        names: None,
     })
 }
 

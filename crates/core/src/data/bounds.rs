@@ -6,6 +6,11 @@ use super::time::Span;
 
 /// Maximum number of entries in a status's `leases`, and separately in its `adopted`.
 pub const LEASES_MAX: usize = 1_000;
+/// Maximum number of slot names that one request may hold, across all limits. This keeps the grant
+/// record and the annotations within their size limits.
+pub const REQUEST_NAMES_MAX: u64 = 256;
+/// Maximum number of paused names that one message lists.
+pub const PAUSED_NAMES_LISTED_MAX: usize = 3;
 /// Maximum length of an object name that the API server accepts.
 pub const OBJECT_NAME_BYTES_MAX: usize = 253;
 /// Estimated memory use of a request, in kilobytes per limit that it references.
@@ -185,4 +190,4 @@ pub const REVOKES_REFUSED_MAX: u32 = 3;
 pub const LEVEL_PARTS_MAX: u64 = 1 << 52;
 /// Latest status schema version that this code supports. A limit with a later version is
 /// quarantined.
-pub const STATUS_SCHEMA: i64 = 2;
+pub const STATUS_SCHEMA: i64 = 3;

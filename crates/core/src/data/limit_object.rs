@@ -11,6 +11,7 @@ use super::ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, Name, Token, Uid, Units, Version, sum,
 };
 use super::limit_key::{LimitKey, LimitKind};
+use super::named_slots::{NamedSlots, SlotNames};
 use super::selector::Admits;
 use super::time::{Micros, Span};
 
@@ -63,11 +64,13 @@ pub struct LimitObject {
 
 impl LimitObject {
     /// Returns the external usage if it counts against this limit. It does not for a family, which
-    /// has no slots itself, or for a rate limit or lock, which cannot be used externally.
+    /// has no slots itself, for a rate limit or lock, which cannot be used externally, or for a
+    /// named limit, because a report does not say which names are in use.
     pub fn counted_outside(&self) -> Option<ExternalUsage> {
         let spec = self.spec.read()?;
         let counts = self.key.kind == LimitKind::Limit && spec.family.is_none();
-        self.outside.filter(|_| counts && spec.decay.is_none())
+        self.outside
+            .filter(|_| counts && spec.decay.is_none() && spec.names.is_none())
     }
 }
 
@@ -182,6 +185,8 @@ pub struct LimitSpec {
     /// Idle time, with no holders and no waiting requests, after which the limit is deleted.
     /// Derived limits use their family's setting instead.
     pub idle: Option<Span>,
+    /// The slot names and the paused names, if this is a named limit.
+    pub names: Option<Arc<NamedSlots>>,
 }
 
 impl LimitSpec {
@@ -204,6 +209,7 @@ impl LimitSpec {
             lease: None,
             lock_delay: Span(0),
             idle: None,
+            names: None,
         }
     }
 }
@@ -281,6 +287,9 @@ pub struct LimitState {
     pub open: bool,
     /// For a limit with decay, the slots consumed and not yet refilled at the time of the write.
     pub level: Option<Level>,
+    /// For a named limit, the index at which the search for the next free name starts. Any value
+    /// is safe.
+    pub next_name: Option<u32>,
     /// Informational conditions. Reference-counted, because a status is cloned more often than its
     /// conditions change.
     pub conditions: Arc<BTreeMap<Arc<str>, Condition>>,
@@ -315,8 +324,17 @@ pub struct Lease {
     /// How long the lease remains if its holder vanishes without releasing it. If the holder is
     /// already gone, the remaining time.
     pub linger: Option<Span>,
+    /// The names of the slots, if a named limit granted them.
+    pub slot_names: Option<SlotNames>,
     /// Unknown fields.
     pub extra: Extra,
+}
+
+impl Lease {
+    /// Returns the names of the slots, which is empty if the lease has none.
+    pub fn names(&self) -> &[Name] {
+        self.slot_names.as_deref().unwrap_or_default()
+    }
 }
 
 /// A status condition of a limit or lock.

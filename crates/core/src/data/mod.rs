@@ -12,6 +12,7 @@ mod job_view;
 mod limit_key;
 mod limit_object;
 mod misspelt;
+mod named_slots;
 mod options;
 mod request_view;
 mod schema_version;
@@ -36,12 +37,13 @@ pub use limit_object::{
     LimitState, Mode, Order, Owner, Parsed, ReleasePolicy, Sharing,
 };
 pub use misspelt::is_misspelt;
+pub use named_slots::{NamedSlot, NamedSlots, SlotNames};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
     Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
     RequestText, RequestView,
 };
-pub use schema_version::later_format;
+pub use schema_version::{NAMES_SCHEMA, later_format};
 pub(crate) use selector::NamespaceLabels;
 pub use selector::{Admits, Operator, Requirement};
 pub use stats::Stats;

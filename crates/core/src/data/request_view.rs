@@ -11,6 +11,7 @@ use super::claim_view::{ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
 use super::limit_key::LimitKey;
+use super::named_slots::SlotNames;
 use super::time::{Micros, Span};
 
 /// One version of a request.
@@ -139,6 +140,8 @@ pub struct GrantedLease {
     pub amount: Amount,
     /// The fencing token.
     pub token: Token,
+    /// The names of the slots, if a named limit granted them.
+    pub slot_names: Option<SlotNames>,
 }
 
 /// The phase of a pod.

@@ -14,12 +14,19 @@ use super::limit_object::LimitState;
 const FIRST: i64 = 1;
 /// The schema version that added whole Jobs as holders.
 const JOBS: i64 = 2;
+/// The schema version that added slot names. Only named limits use it.
+pub const NAMES_SCHEMA: i64 = 3;
 
 impl LimitState {
     /// Returns the lowest schema version that can represent this status. Content that no existing
     /// version can represent needs a new number here, and a higher [`STATUS_SCHEMA`].
+    ///
+    /// A status never leaves [`NAMES_SCHEMA`]: after older CRDs have pruned the names, the version
+    /// is the only evidence that the limit had any.
     pub fn format(&self) -> i64 {
-        if self.entries().any(|lease| lease.kind == HolderKind::Job) {
+        if self.schema == NAMES_SCHEMA || self.entries().any(|it| it.slot_names.is_some()) {
+            NAMES_SCHEMA
+        } else if self.entries().any(|lease| lease.kind == HolderKind::Job) {
             JOBS
         } else {
             FIRST

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use super::Ledger;
 use crate::data::{
-    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, RequestPatch, Uid, Units,
+    Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch, Uid,
+    Units,
 };
 use crate::messages::{Cause, Reason, RequestPhase, RequestStatus};
 use crate::queue::{QueueState, ShapeId, SortKey};
@@ -41,6 +42,14 @@ impl Ledger {
                 quarantined: limit.quarantine().is_some(),
             }
         })
+    }
+
+    /// Returns the state of each slot name of a limit, as [`crate::LimitSpec::named_slots`] does.
+    /// The result is empty if the limit is unnamed, unknown or invalid.
+    pub fn named_slots(&self, key: &LimitKey) -> Vec<NamedSlot> {
+        let limit = self.context.limits.get(key);
+        let parts = limit.and_then(|limit| limit.spec().zip(limit.status()));
+        parts.map_or_else(Vec::new, |(spec, status)| spec.named_slots(status))
     }
 
     /// Returns every waiting request with its cause, including requests blocked only by those ahead

@@ -41,6 +41,8 @@ impl StatusDiff {
             fenced,
             open,
             level: _,
+            // Changes only together with the leases.
+            next_name: _,
             conditions,
             extra,
         } = base;

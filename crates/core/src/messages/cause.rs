@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Reason;
+use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{LimitKey, LimitKind, Name};
 
 /// Advice for an oversized request. Raising the limit comes second, because the limit protects a
@@ -29,6 +30,14 @@ pub enum Cause {
     NoDecay(LimitKey),
     /// The limit is paused.
     Paused(LimitKey),
+    /// The request needs more slots than the limit has unpaused names.
+    NamesPaused(LimitKey),
+    /// The limit has slot names, but a holder has none, so any name may be in use.
+    UnnamedHolders(LimitKey),
+    /// The limit, or its family, has lost its slot names in a rollback.
+    NamesMissing(LimitKey),
+    /// With the slots of this limit, the request needs more names than one request may hold.
+    TooManyNames(LimitKey),
     /// The namespace already holds its share of the limit.
     NamespaceFull(LimitKey),
     /// The limit does not serve this namespace.
@@ -95,10 +104,15 @@ impl Cause {
             Self::NoRoom(_) => (Reason::WaitingForSlots, false),
             Self::Reserved(_) => (Reason::SlotsReserved, false),
             Self::NotFound(_) => (Reason::LimitNotFound, true),
-            // Clients already handle this reason, and both causes mean the same to them.
-            Self::ExceedsLimit(_) | Self::ExceedsShare(_) => (Reason::ExceedsLimit, true),
+            // Clients already handle this reason, and these causes mean the same to them.
+            Self::ExceedsLimit(_) | Self::ExceedsShare(_) | Self::TooManyNames(_) => {
+                (Reason::ExceedsLimit, true)
+            }
             Self::NoDecay(_) => (Reason::NoDecay, true),
             Self::Paused(_) => (Reason::LimitPaused, false),
+            Self::NamesPaused(_) => (Reason::NamesPaused, false),
+            Self::UnnamedHolders(_) => (Reason::UnnamedHolders, false),
+            Self::NamesMissing(_) => (Reason::NamesMissing, true),
             Self::NamespaceFull(_) => (Reason::NamespaceFull, false),
             Self::Forbidden(_) => (Reason::NamespaceNotAllowed, true),
             Self::PodsOnly(_) => (Reason::PodsOnly, true),
@@ -132,6 +146,10 @@ impl Cause {
             | Self::ExceedsShare(limit)
             | Self::NoDecay(limit)
             | Self::Paused(limit)
+            | Self::NamesPaused(limit)
+            | Self::UnnamedHolders(limit)
+            | Self::NamesMissing(limit)
+            | Self::TooManyNames(limit)
             | Self::NamespaceFull(limit)
             | Self::Forbidden(limit)
             | Self::PodsOnly(limit)
@@ -185,6 +203,14 @@ impl Cause {
                 "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots"
             ),
             Self::Paused(limit) => format!("{limit} is paused"),
+            Self::NamesPaused(limit) => {
+                format!("requested more slots than {limit} has unpaused names")
+            }
+            Self::UnnamedHolders(limit) => format!("{limit} has holders without slot names"),
+            Self::NamesMissing(limit) => format!("{limit} has lost its spec.slotNames"),
+            Self::TooManyNames(limit) => {
+                format!("requested more than {REQUEST_NAMES_MAX} named slots, with {limit}")
+            }
             Self::NamespaceFull(limit) => format!(
                 "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"
             ),

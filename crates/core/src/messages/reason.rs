@@ -47,6 +47,12 @@ reasons! {
     NoDecay,
     /// The limit is paused.
     LimitPaused,
+    /// The request needs more slots than the limit has unpaused names.
+    NamesPaused,
+    /// The limit has slot names, but a holder has none, so any name may be in use.
+    UnnamedHolders,
+    /// The limit has lost its slot names in a rollback.
+    NamesMissing,
     /// The namespace already holds its share of the limit.
     NamespaceFull,
     /// The limit does not allow requests from this namespace.

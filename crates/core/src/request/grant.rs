@@ -107,6 +107,7 @@ impl Request {
             attempt,
             granted_at: Micros(0),
             linger: None,
+            slot_names: None,
             extra: None,
         }
     }
@@ -322,6 +323,7 @@ impl Request {
                 limit_uid,
                 amount,
                 token,
+                slot_names: None,
             });
             let lease = limit.and_then(|limit| limit.lease(self.uid()));
             let is_flagged =

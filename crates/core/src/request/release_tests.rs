@@ -46,6 +46,7 @@ fn lease(linger: Option<Span>) -> Lease {
         attempt: Attempt::Number(0),
         granted_at: Micros(1),
         linger,
+        slot_names: None,
         extra: None,
     }
 }
@@ -64,6 +65,7 @@ fn ended() -> RequestView {
             limit_uid: "uid-licence".into(),
             amount: Amount::Slots(1),
             token: Token(7),
+            slot_names: None,
         }]
         .into(),
     });

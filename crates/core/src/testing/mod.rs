@@ -111,3 +111,28 @@ pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
 pub fn lock(name: &str) -> LimitKey {
     LimitKey::new(LimitKind::Lock, "ns".into(), name.into())
 }
+
+/// Returns the spec of a limit with these comma-separated slot names, all in service.
+pub fn named_spec(names: &str) -> LimitSpec {
+    let mut spec = limit_spec(names.split(',').count() as Units);
+    set_names(&mut spec, names);
+    spec
+}
+
+/// Sets the comma-separated slot names of a spec. The slots and the paused names do not change.
+pub fn set_names(spec: &mut LimitSpec, names: &str) {
+    let paused = spec.names.iter().flat_map(|it| it.paused().clone());
+    let names = NamedSlots::new(names.split(',').map(Name::from)).with_paused(paused);
+    spec.names = Some(Arc::new(names));
+}
+
+/// Pauses a key of `spec.pausedNames` with a reason, or resumes it. Does nothing to an unnamed limit.
+pub fn set_paused(spec: &mut LimitSpec, key: &str, reason: Option<&str>) {
+    let Some(names) = &mut spec.names else { return };
+    let mut paused = names.paused().clone();
+    match reason {
+        Some(reason) => paused.insert(key.into(), reason.into()),
+        None => paused.remove(key),
+    };
+    *names = Arc::new(NamedSlots::clone(names).with_paused(paused));
+}

@@ -14,7 +14,7 @@ use super::super::*;
 use super::helpers::{SUSPENDED, add_mention, create, edit, edited, operator_release, terminate};
 use super::server::limit;
 use super::world::World;
-use super::{claim, limit_spec, lock, pod};
+use super::{claim, limit_spec, lock, pod, set_names, set_paused};
 
 mod transcript;
 
@@ -67,7 +67,7 @@ impl ScenarioRunner {
             "delete-limit" => {
                 self.world.server.delete_limit(&limit(words[0]));
             }
-            "resize" | "mode" | "family" => {
+            "resize" | "mode" | "family" | "names" | "pause-name" | "resume-name" => {
                 edit(&mut self.world, words[0], |spec| {
                     change(spec, verb, words[1])
                 });
@@ -215,6 +215,7 @@ pub fn spec(slots: &str, options: &[&str]) -> LimitSpec {
             ("lease", lasts) => spec.lease = Some(seconds(lasts)),
             ("confirmed", _) => spec.release = ReleasePolicy::Confirmed,
             ("lock-delay", lasts) => spec.lock_delay = seconds(lasts),
+            ("names", names) => set_names(&mut spec, names),
             ("disabled", _) => spec.mode = Mode::Disabled,
             ("family", label) => {
                 spec.family = Some(FamilySpec {
@@ -239,13 +240,17 @@ pub fn lock_spec(options: &[&str]) -> LimitSpec {
     }
 }
 
-/// Applies a scenario's `resize`, `mode` or `family` command to a spec.
+/// Applies a scenario's `resize`, `mode`, `family`, `names`, `pause-name` or `resume-name` command
+/// to a spec.
 pub fn change(spec: &mut LimitSpec, verb: &str, to: &str) {
     match (verb, to) {
         ("resize", slots) => spec.capacity = slots.parse().unwrap(),
         ("mode", "Active") => spec.mode = Mode::Active,
         ("mode", "Paused") => spec.mode = Mode::Paused,
         ("mode", _) => spec.mode = Mode::Disabled,
+        ("names", names) => set_names(spec, names),
+        ("pause-name", key) => set_paused(spec, key, Some("maintenance")),
+        ("resume-name", key) => set_paused(spec, key, None),
         (_, "none") => spec.family = None,
         (_, label) => {
             if let Some(family) = &mut spec.family {

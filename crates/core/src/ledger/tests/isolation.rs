@@ -102,6 +102,7 @@ fn attacker_acts(world: &mut World, rng: &mut Dice, number: usize) {
             limit_uid: "of-nothing".into(),
             amount: Amount::Slots(1_000),
             token: Token(1),
+            slot_names: None,
         };
         view.granted = rng.one_in(2).then(|| Granted {
             attempt: Attempt::Number(0),

@@ -50,6 +50,7 @@ pub(crate) fn lease(name: &str, slots: u32, token: u64) -> Lease {
         attempt: Attempt::Number(0),
         granted_at: Micros(1_767_225_600_000_000),
         linger: None,
+        slot_names: None,
         extra: None,
     }
 }
@@ -100,6 +101,7 @@ pub(crate) fn open_gate_of(view: &RequestView) -> RequestPatch {
         limit_uid: "limit-uid".into(),
         amount: Amount::Slots(1),
         token: Token(7),
+        slot_names: None,
     };
     let open_gate = OpenGate {
         text: view.text.clone(),
