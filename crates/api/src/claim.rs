@@ -20,6 +20,7 @@ use crate::granted::{GrantedKind, GrantedLease, MAX_GRANTED_LEASES};
 use crate::key::{MAX_NAME_LENGTH, MAX_NAMESPACE_LENGTH};
 use crate::request::{MAX_ENTRIES, MAX_ONLY_LATEST_LENGTH, MAX_WEIGHT};
 use crate::rules;
+use crate::slot_names::{MAX_GRANTED_NAMES, MAX_SLOT_NAME_LENGTH};
 use crate::spec::{Decay, MAX_SECONDS};
 use crate::status::{LockMode, MAX_LEASE_SLOTS, MAX_TOKEN, MAX_UID_LENGTH, MAX_USES};
 
@@ -374,6 +375,14 @@ pub struct ClaimGrant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_LEASE_SLOTS))]
     pub slots: Option<i32>,
+    /// Names of the slots, one for each. Set only for a limit with `slotNames`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = MAX_GRANTED_NAMES),
+        inner(length(max = MAX_SLOT_NAME_LENGTH)),
+        extend("x-kubernetes-list-type" = "atomic")
+    )]
+    pub slot_names: Vec<String>,
     /// Whether the slots were consumed from a limit with `decay`. They are not held, and refill
     /// over time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -425,6 +434,7 @@ impl ClaimGrant {
                 Some(slots) => Some(u32::try_from(slots).ok()?),
                 None => None,
             },
+            slot_names: self.slot_names.clone(),
             mode: self.mode,
             token: self.token,
         };

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::key::{Key, QualifiedKey};
 use crate::names::TIMED_OUT;
 use crate::request::{Amount, MAX_ENTRIES, MAX_WEIGHT, Mention, MentionKind};
+use crate::slot_names;
 use crate::status::{LockMode, MAX_TOKEN, MAX_UID_LENGTH};
 
 /// The maximum size of [`super::names::GRANTED`] in bytes. The largest request fits, even with
@@ -57,6 +58,10 @@ pub struct GrantedLease {
     /// Number of slots. Set only for a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slots: Option<u32>,
+    /// Names of the slots, as recorded. Set only for a limit with `slotNames`. Use
+    /// [`GrantedLease::valid_names`] if the record is untrusted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_names: Vec<String>,
     /// Lock mode. Set only for a lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<LockMode>,
@@ -173,9 +178,30 @@ impl Granted {
             .collect();
         (!entries.is_empty()).then(|| entries.join(","))
     }
+
+    /// Returns the annotations with the pod's slot names, as keys and values.
+    pub fn slot_name_annotations(&self) -> impl Iterator<Item = (String, String)> {
+        let leases = self.leases.iter();
+        let grants = leases.map(|it| (&*it.namespace, &*it.key, it.slot_names.as_slice()));
+        let groups = slot_names::group_names(grants, slot_names::annotation_key);
+        groups
+            .into_iter()
+            .map(|(key, names)| (key, names.join(",")))
+    }
 }
 
 impl GrantedLease {
+    /// Returns the slot names, or none unless the lease has one valid, distinct name for each slot.
+    ///
+    /// A lease with invalid names still counts, as an unnamed holder. Copying its names to a status
+    /// could make the API server reject every write to the limit.
+    pub fn valid_names(&self) -> &[String] {
+        match self.slots {
+            Some(slots) if slot_names::is_valid_grant(&self.slot_names, slots) => &self.slot_names,
+            _ => &[],
+        }
+    }
+
     /// Converts the lease to the equivalent request entry. The error is the name of the invalid
     /// field.
     pub fn mention(&self) -> Result<Mention, &'static str> {
@@ -229,6 +255,7 @@ mod tests {
             key: key.to_owned(),
             uid: "u1".to_owned(),
             slots: Some(2),
+            slot_names: Vec::new(),
             mode: None,
             token,
         };

@@ -7,6 +7,7 @@
 //! - [`claim`]: the `SlotClaim` kind, through which a process requests slots.
 //! - [`limit`], [`lock`], [`spec`], [`status`], [`conditions`]: the `ConcurrencyLimit` and `Lock`
 //!   kinds.
+//! - [`slot_names`]: the grammar of slot names, and how a holder receives them.
 //! - [`rules`]: the CEL validation rules that the API server enforces.
 //! - [`served`]: detection of outdated CRDs.
 //! - `crds`, `reference` (feature `generate`): generators for `crds/*.yaml` and `docs/api.md`.
@@ -28,6 +29,7 @@ pub mod names;
 pub mod request;
 pub mod rules;
 pub mod served;
+pub mod slot_names;
 pub mod spec;
 pub mod status;
 
@@ -56,6 +58,7 @@ pub use key::{BadKey, Key, QualifiedKey};
 pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker};
 pub use lock::{Lock, LockSpec};
 pub use request::{Amount, BadAnnotation, IfMissing, Mention, MentionKind, OnTimeout, RequestSpec};
+pub use slot_names::{BadSlotNames, SlotNames};
 pub use spec::{AllowedNamespaces, FromNamespaces, Mode, Order, ReleasePolicy, Sharing};
 pub use status::{
     ConcurrencyLimitStatus, HolderKind, Lease, LedgerStatus, Level, LockHold, LockLease, LockMode,

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::names;
 use crate::rules;
+use crate::slot_names::{
+    MAX_PAUSE_REASON_LENGTH, MAX_PAUSED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES,
+};
 use crate::spec::{
     AllowedNamespaces, MAX_SECONDS, MAX_SLOTS, MIN_LEASE_DURATION_SECONDS, Mode, Order,
     ReleasePolicy, Sharing, default_settle_seconds,
@@ -66,6 +69,22 @@ pub struct ConcurrencyLimitSpec {
     #[serde(default = "default_slots")]
     #[schemars(range(min = 0, max = MAX_SLOTS))]
     pub slots: i32,
+    /// Names of the slots: a list of distinct names, or one inclusive range such as `0..3`. Each
+    /// granted slot has one name, and no two holders share a name. The first `slots` names are in
+    /// service, so set `slots` too. A name consists of letters and digits, separated by a single
+    /// `-`, `_` or `.`. Once set, this field can be edited but not removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(min = 1, max = MAX_SLOT_NAMES),
+        inner(length(max = MAX_SLOT_NAME_LENGTH)),
+        extend("x-kubernetes-list-type" = "atomic")
+    )]
+    pub slot_names: Vec<String>,
+    /// Slot names that are not granted, each with a reason. The current holder keeps a paused name.
+    /// With `perWorker`, the key `WORKER:NAME` pauses a name for one worker, and `NAME` for all.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "paused_names_schema")]
+    pub paused_names: BTreeMap<String, String>,
     /// Operating mode. `Active` (default) grants free slots. `Paused` stops new grants; holders
     /// keep their slots. `Disabled` lets every pod start and does not count holders.
     #[serde(default)]
@@ -159,6 +178,8 @@ impl ConcurrencyLimitSpec {
     pub fn with_slots(slots: i32) -> Self {
         Self {
             slots,
+            slot_names: Vec::new(),
+            paused_names: BTreeMap::new(),
             mode: Mode::default(),
             per_worker: None,
             order: Order::default(),
@@ -193,6 +214,15 @@ fn default_max_workers() -> i32 {
 
 fn default_idle_seconds() -> i32 {
     DEFAULT_IDLE_SECONDS
+}
+
+/// Returns the schema of `pausedNames`, with the bounds of its values.
+fn paused_names_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "object",
+        "maxProperties": MAX_PAUSED_NAMES,
+        "additionalProperties": {"type": "string", "maxLength": MAX_PAUSE_REASON_LENGTH},
+    })
 }
 
 /// Returns the schema of `overrides`. The derive macro has no attribute for bounds on map values.

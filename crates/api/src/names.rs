@@ -58,6 +58,10 @@ pub const GRANTED: &str = "sluice.dev/granted";
 pub const TOKENS: &str = "sluice.dev/tokens";
 /// Annotation: the fencing tokens of locks for the downward API, such as `deploy-db=7`.
 pub const LOCK_TOKENS: &str = "sluice.dev/lock-tokens";
+/// Prefix of the annotations with a pod's slot names for the downward API. The first segment of the
+/// limit's key follows it, as in `sluice.dev/slot-names.gpu: 2,3`. Admission removes these
+/// annotations from a copy of the pod.
+pub const SLOT_NAMES_PREFIX: &str = "sluice.dev/slot-names.";
 /// Finalizer of pods that hold slots of a limit with `releasePolicy: Confirmed`.
 pub const FINALIZER: &str = "sluice.dev/confirm-end";
 /// Annotation on a pod with [`FINALIZER`]: the component that confirms its termination, even if no

@@ -11,12 +11,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::request::{MAX_ENTRIES, MAX_WEIGHT};
 use crate::rules;
+use crate::slot_names::{MAX_GRANTED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES};
 use crate::spec::{Decay, MAX_SECONDS, MAX_SLOTS, MAX_WORKERS};
 
 /// The status schema version that the first release can read. A status that uses newer features has
@@ -156,6 +157,11 @@ pub struct ConcurrencyLimitStatus {
     /// Consumed capacity that has not been refilled yet. Set only for a limit with `decay`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
+    /// Index in the slot names at which the search for the next free name starts, so that names are
+    /// granted round-robin. Set only for a limit with `slotNames`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = MAX_SLOT_NAMES))]
+    pub next_name: Option<i32>,
 }
 
 /// The leaky bucket level of a limit with `decay` when the status was written: capacity that is
@@ -182,6 +188,7 @@ pub type LockStatus = LedgerStatus<LockHold>;
 /// A record of the slots or lock granted to one holder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(transform = omit_names_without_slots)]
 pub struct Lease<A> {
     /// UID of the holder. This identifies the holder; the name is informational.
     #[schemars(length(min = 1, max = MAX_UID_LENGTH))]
@@ -199,6 +206,14 @@ pub struct Lease<A> {
     /// The number of slots or the lock mode.
     #[serde(flatten)]
     pub amount: A,
+    /// Names of the slots, one for each. Set only for a limit with `slotNames`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = MAX_GRANTED_NAMES),
+        inner(length(max = MAX_SLOT_NAME_LENGTH)),
+        extend("x-kubernetes-list-type" = "atomic")
+    )]
+    pub slot_names: Vec<String>,
     /// Fencing token. Higher than the token of every earlier lease for this key.
     #[schemars(range(min = 0, max = MAX_TOKEN))]
     pub token: i64,
@@ -222,6 +237,15 @@ pub struct Lease<A> {
     #[serde(flatten)]
     #[schemars(skip)]
     pub extra: Extra,
+}
+
+/// Removes `slotNames` from the schema of a lock's lease, which has no slots.
+fn omit_names_without_slots(lease: &mut Schema) {
+    if let Some(Value::Object(fields)) = lease.get_mut("properties")
+        && !fields.contains_key("slots")
+    {
+        fields.remove("slotNames");
+    }
 }
 
 /// Lease on slots of a limit.

@@ -11,6 +11,7 @@ use crate::api::granted::{Granted, GrantedKind, GrantedLease};
 use crate::api::names;
 use crate::api::status::LockMode;
 use crate::controller::transport::{PatchOperation, Subresource};
+use crate::convert::api_slot_names;
 use crate::ledger::{
     Amount, Attempt, HolderKind, LimitKind, Name, OpenGate, RequestAction, RequestPatch,
 };
@@ -112,6 +113,9 @@ fn open_gate_operations(opening: &OpenGate, namespace: &Name) -> Vec<PatchOperat
     if let Some(tokens) = record.tokens(GrantedKind::Lock, namespace.as_str()) {
         operations.push(add(&annotation_path(names::LOCK_TOKENS), json!(tokens)));
     }
+    for (key, slot_names) in record.slot_name_annotations() {
+        operations.push(add(&annotation_path(&key), json!(slot_names)));
+    }
     if opening.is_confirmed_by_kubelet {
         let confirmed_by = annotation_path(names::CONFIRMED_BY);
         operations.push(add(&confirmed_by, json!(names::KUBELET)));
@@ -155,6 +159,7 @@ pub(super) fn granted_lease(lease: &crate::ledger::GrantedLease) -> GrantedLease
         key: lease.limit.text(),
         uid: lease.limit_uid.to_string(),
         slots,
+        slot_names: api_slot_names(lease.slot_names.as_deref()),
         mode,
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
     }

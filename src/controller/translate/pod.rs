@@ -12,6 +12,7 @@ use super::status::micros;
 use crate::api::granted::{AttemptText, Granted as GrantedRecord, GrantedLease as ApiLease};
 use crate::api::request::{Amount as ApiAmount, IfMissing, MentionKind, OnTimeout, RequestSpec};
 use crate::api::{names, request};
+use crate::convert::slot_names;
 use crate::ledger::{
     Amount, Ask, Attempt, Gates, Granted, GrantedLease, LimitKey, LimitKind, Mention, Micros, Name,
     ParsedRequest, Progress, RequestText, RequestView, Span, Token, Version,
@@ -212,7 +213,7 @@ pub(super) fn lease_granted(lease: &ApiLease) -> Option<GrantedLease> {
         limit_uid: lease.uid.as_str().into(),
         amount: amount(mention.amount),
         token: Token(u64::try_from(lease.token).ok()?),
-        slot_names: None,
+        slot_names: slot_names(lease.valid_names()),
     })
 }
 

@@ -17,7 +17,7 @@ use crate::api::status::{
     LedgerStatus, Level as ApiLevel, LockHold, LockMode, LockStatus, ReservedWorker, SlotCount,
 };
 use crate::controller::transport::PatchOperation;
-use crate::convert::{api_decay, decay};
+use crate::convert::{api_decay, api_slot_names, decay, slot_names};
 use crate::ledger::bounds::STATUS_SCHEMA;
 use crate::ledger::{
     Amount, Attempt, Batch, Condition, Decay, Epoch, Extra, HolderKind, Lease, Level,
@@ -93,7 +93,9 @@ pub(super) fn read(kind: LimitKind, text: &str, namespace: &Name) -> Result<Limi
             let level = status.level.as_ref().map(level).transpose()?;
             let slots = status.slots.and_then(|slots| slots.try_into().ok());
             let taken = status.taken.and_then(|taken| taken.try_into().ok());
+            let next_name = status.next_name.and_then(|index| index.try_into().ok());
             Ok(LimitState {
+                next_name,
                 slots,
                 taken,
                 workers,
@@ -173,7 +175,7 @@ fn lease<A: AmountWire>(lease: ApiLease<A>, namespace: &Name) -> Result<Lease, S
         attempt,
         granted_at: micros(&lease.granted_at),
         linger: lease.linger_seconds.map(crate::convert::seconds),
-        slot_names: None,
+        slot_names: slot_names(&lease.slot_names),
         extra: extra(lease.extra),
     })
 }
@@ -282,6 +284,7 @@ pub fn status_json(kind: LimitKind, status: &LimitState, namespace: &Name) -> Va
                 selector: None,
                 workers,
                 level,
+                next_name: status.next_name.and_then(|index| index.try_into().ok()),
             })
         }
         LimitKind::Lock => serde_json::to_value(api::<LockHold>(status, namespace)),
@@ -300,6 +303,7 @@ fn api<A: AmountWire>(status: &LimitState, namespace: &Name) -> LedgerStatus<A> 
         namespace: (lease.namespace != *namespace).then(|| lease.namespace.to_string()),
         name: lease.name.to_string(),
         amount: A::write(lease.amount, lease.comes_back),
+        slot_names: api_slot_names(lease.slot_names.as_deref()),
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),
         uses: i32::try_from(lease.uses).unwrap_or(i32::MAX),
         attempt: attempt_number(lease.attempt),

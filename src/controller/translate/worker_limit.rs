@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::super::transport::PatchOperation;
 use super::patch::{add, annotation_path, test, without_nulls};
-use crate::api::names;
+use crate::api::{names, slot_names};
 use crate::convert::api_decay;
 use crate::ledger::{
-    Admits, FamilyRef, LimitKey, LimitSpec, Mode, Name, Operator, Order, ReleasePolicy,
+    Admits, FamilyRef, LimitKey, LimitSpec, Mode, Name, NamedSlots, Operator, Order, ReleasePolicy,
     Requirement, Sharing, Span, Uid, Version,
 };
 
@@ -85,8 +85,11 @@ fn spec_json(spec: &LimitSpec) -> Value {
         ReleasePolicy::Confirmed => ("Confirmed", None),
         ReleasePolicy::Presumed { settle } => ("Presumed", Some(settle)),
     };
+    let named = spec.names.as_deref();
     without_nulls(json!({
         "slots": spec.capacity,
+        "slotNames": named.map(|it| slot_names::compact(it.list().iter().map(Name::as_str))),
+        "pausedNames": named.and_then(paused_json),
         "mode": mode,
         "order": order,
         "reserveAfterSeconds": reserve_after.map(seconds),
@@ -99,6 +102,12 @@ fn spec_json(spec: &LimitSpec) -> Value {
         "leaseDurationSeconds": spec.lease.map(seconds),
         "lockDelaySeconds": seconds(spec.lock_delay),
     }))
+}
+
+fn paused_json(names: &NamedSlots) -> Option<Value> {
+    let paused = names.paused().iter();
+    let paused = paused.map(|(name, reason)| (name.as_str(), &**reason));
+    (!names.paused().is_empty()).then(|| paused.collect())
 }
 
 fn admits_json(admits: &Admits) -> Value {

@@ -75,6 +75,7 @@ pub fn claim_grant(lease: &GrantedLease, copies: u32) -> ClaimGrant {
         key: lease.limit.text(),
         uid: lease.limit_uid.to_string(),
         slots: slots.map(|slots| i32::try_from(slots).unwrap_or(i32::MAX)),
+        slot_names: super::api_slot_names(lease.slot_names.as_deref()),
         rate,
         mode,
         token: i64::try_from(lease.token.0).unwrap_or(i64::MAX),

@@ -1,18 +1,20 @@
 //! Converts the spec of a limit or lock to the ledger's spec.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use sluice_api::spec::{self as api, AllowedNamespaces, FromNamespaces};
 use sluice_api::{ConcurrencyLimitSpec, Decay as ApiDecay, LockSpec};
 use sluice_core::{
-    Admits, Decay, FamilySpec, LOCK_UNITS, LimitSpec, Mode, Name, Operator, Order, ReleasePolicy,
-    Requirement, Sharing, Span,
+    Admits, Decay, FamilySpec, LOCK_UNITS, LimitSpec, Mode, Name, NamedSlots, Operator, Order,
+    ReleasePolicy, Requirement, Sharing, Span,
 };
 
 /// Validates the spec of a limit and converts it to the ledger's spec.
 pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
+    let names = named_slots(&spec)?;
     let family = spec.per_worker.map(|per_worker| {
         let overrides = per_worker.overrides.into_iter().map(|(worker, slots)| {
             let slots = non_negative("spec.perWorker.overrides", slots)?;
@@ -46,7 +48,7 @@ pub fn limit_spec(spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
         lease: seconds_if_given("spec.leaseDurationSeconds", spec.lease_duration_seconds)?,
         lock_delay: seconds("spec.lockDelaySeconds", spec.lock_delay_seconds)?,
         idle: None,
-        names: None,
+        names,
     })
 }
 
@@ -67,6 +69,26 @@ pub fn lock_spec(spec: LockSpec) -> Result<LimitSpec, String> {
         idle: seconds_if_given("spec.idleSeconds", spec.idle_seconds)?,
         names: None,
     })
+}
+
+fn named_slots(spec: &ConcurrencyLimitSpec) -> Result<Option<Arc<NamedSlots>>, String> {
+    let Some(names) = spec.checked_names().map_err(|why| why.to_string())? else {
+        return Ok(None);
+    };
+    let list = names.names().iter().map(|name| name.as_str().into());
+    let paused = spec.paused_names.iter();
+    let paused = paused.map(|(key, reason)| (key.as_str().into(), reason.as_str().into()));
+    Ok(Some(Arc::new(NamedSlots::new(list).with_paused(paused))))
+}
+
+/// Converts the slot names of a lease to the ledger's form, which is `None` if there are none.
+pub fn slot_names(names: &[String]) -> Option<Arc<[Name]>> {
+    (!names.is_empty()).then(|| names.iter().map(|name| name.as_str().into()).collect())
+}
+
+/// Converts the slot names of a lease back to their API form.
+pub fn api_slot_names(names: Option<&[Name]>) -> Vec<String> {
+    names.into_iter().flatten().map(Name::to_string).collect()
 }
 
 fn seconds_if_given(field: &str, value: Option<i32>) -> Result<Option<Span>, String> {

@@ -7,4 +7,4 @@ mod claim;
 mod limit;
 
 pub use claim::{claim_grant, claim_mentions, claim_view, claim_wants, seconds, wants_of};
-pub use limit::{api_decay, decay, limit_spec, lock_spec};
+pub use limit::{api_decay, api_slot_names, decay, limit_spec, lock_spec, slot_names};
