@@ -1,11 +1,12 @@
 //! Tests every CRD validation rule against a real API server, on the newest and the oldest
 //! supported version.
 //!
-//! The tests are table-driven, from `tests/cases/crd_rules.yaml` and `claim_rules.yaml`. Each case
-//! is a short sequence of writes to one object, and the last write must be accepted or rejected.
-//! `every_rule_has_both_cases` checks that the tables are complete.
+//! The tests are table-driven, from `tests/cases/crd_rules.yaml`, `name_rules.yaml` and
+//! `claim_rules.yaml`. Each case is a short sequence of writes to one object, and the last write
+//! must be accepted or rejected. `every_rule_has_both_cases` checks that the tables are complete.
 
 mod claim;
+mod named;
 mod table;
 
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};

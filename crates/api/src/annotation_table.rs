@@ -63,6 +63,12 @@ into one list literal at no runtime cost.
 */}}
 ";
 
+/// First lines of the template for [`names::SLOT_NAMES_PREFIX`], whose keys cannot be listed.
+const SLOT_NAMES_TEMPLATE: &str = "
+{{/* Prefix of the annotations with a pod's slot names, which only the controller writes. */}}
+{{- define \"sluice.keys.slotNamesPrefix\" -}}
+";
+
 /// One row of the table.
 pub(super) struct AnnotationDoc {
     /// The fully qualified name.
@@ -182,7 +188,7 @@ pub(super) const USER_NAMES: [AnnotationDoc; 13] = [
 ];
 
 /// Names that Sluice sets.
-pub(super) const SLUICE_NAMES: [AnnotationDoc; 10] = [
+pub(super) const SLUICE_NAMES: [AnnotationDoc; 11] = [
     other(
         names::GATE,
         "scheduling gate",
@@ -204,7 +210,7 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 10] = [
     annotation(
         names::GRANTED,
         &[Controller, JobController],
-        "JSON `{attempt, leases: [{kind, namespace, key, uid, slots or mode, token}]}`",
+        "JSON `{attempt, leases: [{kind, namespace, key, uid, slots or mode, slotNames, token}]}`",
         "the grant record; once it is set, edits to the request have no effect",
     ),
     annotation(
@@ -218,6 +224,12 @@ pub(super) const SLUICE_NAMES: [AnnotationDoc; 10] = [
         &[Controller],
         "`key=token`, …",
         "fencing tokens of locks, for the downward API",
+    ),
+    annotation(
+        "sluice.dev/slot-names.SEGMENT",
+        &[],
+        "`name`, …",
+        "slot names granted by the limits whose key starts with this segment, in key order, for the downward API; `sluice.dev/slot-names.gpu` for `gpu:worker-1`",
     ),
     other(
         names::FINALIZER,
@@ -253,14 +265,19 @@ fn keys(list: KeyList) -> Vec<&'static str> {
         .collect()
 }
 
-/// Renders `charts/sluice/templates/_keys.tpl`, which has one named template for each key list.
+/// Renders `charts/sluice/templates/_keys.tpl`, which has one named template for each key list
+/// and one for the prefix of slot names.
 pub fn render_chart_keys() -> String {
     let templates = TEMPLATES.map(|(list, name, comment)| {
         let keys = keys(list).join("', '");
         let define = format!("define \"sluice.keys.{name}\"");
         format!("\n{{{{/* {comment} */}}}}\n{{{{- {define} -}}}}\n'{keys}'\n{{{{- end -}}}}\n")
     });
-    format!("{HEADER}{}", templates.concat())
+    let prefix = format!(
+        "{SLOT_NAMES_TEMPLATE}'{}'\n{{{{- end -}}}}\n",
+        names::SLOT_NAMES_PREFIX
+    );
+    format!("{HEADER}{}{prefix}", templates.concat())
 }
 
 #[cfg(test)]

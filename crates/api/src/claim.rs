@@ -78,6 +78,8 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
     printcolumn(name = "User", type_ = "string", json_path = ".spec.user", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    // Displays the first grant that has names.
+    printcolumn(name = "Names", type_ = "string", json_path = ".status.grants[*].slotNames", priority = 1),
     validation = &rules::CLAIM_STAYS,
     validation = &rules::CLAIM_ASKS,
     validation = &rules::CLAIM_RATE_HAS_NO_LOCKS,

@@ -57,7 +57,7 @@ macro_rules! reasons {
 
         impl ConditionReason {
             /// All reasons, grouped by condition type.
-            pub const ALL: [Self; 22] = [$($(Self::$reason,)*)*];
+            pub const ALL: [Self; 24] = [$($(Self::$reason,)*)*];
 
             /// Returns the condition type, status, API name and description.
             fn explain(self) -> (ConditionType, bool, &'static str, &'static str) {
@@ -82,6 +82,8 @@ reasons! {
     Ready, false: {
         Recounting: "the controller is counting the pods that are already running",
         TooManyHolders: "more holders were found than the status can list; grants resume when they fit",
+        UnnamedHolders: "the limit has slot names, but some holders have none; grants resume when those holders have finished",
+        NamesMissing: "an older CustomResourceDefinition pruned `spec.slotNames`; apply the manifest again, including `spec.pausedNames`",
         SpecInvalid: "the spec is invalid",
         Deleting: "the object is being deleted",
         Quarantined: "the object is quarantined; see the `Quarantined` condition for the cause",

@@ -89,6 +89,17 @@ mod tests {
         );
     }
 
+    #[test]
+    fn locks_have_no_slot_names() {
+        for (name, content) in render_crds().unwrap() {
+            assert_eq!(
+                content.contains("slotNames"),
+                name != "locks.yaml",
+                "{name}"
+            );
+        }
+    }
+
     /// Visits a schema and all nested schemas.
     fn walk(path: &str, schema: &Value, visit: &mut dyn FnMut(&str, &Value)) {
         visit(path, schema);

@@ -306,6 +306,104 @@ mod tests {
         );
     }
 
+    fn named(namespace: &str, key: &str, names: &[&str]) -> GrantedLease {
+        GrantedLease {
+            namespace: namespace.to_owned(),
+            key: key.to_owned(),
+            slot_names: names.iter().map(ToString::to_string).collect(),
+            ..granted().leases.remove(0)
+        }
+    }
+
+    #[test]
+    fn names_that_share_a_first_segment_are_concatenated_in_key_order() {
+        let leases = vec![
+            named("a", "gpu:worker-2", &["0", "1"]),
+            named("b", "gpu:worker-1", &["6", "7"]),
+            named("a", "gpu:worker-1", &["3", "2"]),
+            named("a", "gpu.big", &["x", "y"]),
+            named("a", "db", &[]),
+        ];
+        let record = Granted { attempt: 0, leases };
+        let annotations: Vec<_> = record.slot_name_annotations().collect();
+        let expected = [
+            ("sluice.dev/slot-names.gpu", "3,2,6,7,0,1"),
+            ("sluice.dev/slot-names.gpu.big", "x,y"),
+        ];
+        assert_eq!(
+            annotations,
+            expected.map(|(key, names)| (key.to_owned(), names.to_owned()))
+        );
+    }
+
+    #[test]
+    fn a_lease_with_invalid_names_is_valid_but_unnamed() {
+        assert_eq!(named("a", "gpu", &["x", "y"]).valid_names(), ["x", "y"]);
+        let long = "x".repeat(slot_names::MAX_SLOT_NAME_LENGTH + 1);
+        for names in [
+            &["x"][..],
+            &["x", "y", "z"],
+            &["x", "x"],
+            &["x", "a b"],
+            &["x", "0..1"],
+            &["x", &long],
+        ] {
+            let lease = named("a", "gpu", names);
+            assert!(
+                lease.mention().is_ok() && lease.valid_names().is_empty(),
+                "{names:?}"
+            );
+        }
+        for (slots, is_valid) in [(256, true), (257, false)] {
+            let lease = GrantedLease {
+                slots: Some(slots),
+                slot_names: (0..slots).map(|number| number.to_string()).collect(),
+                ..named("a", "gpu", &[])
+            };
+            assert_eq!(!lease.valid_names().is_empty(), is_valid, "{slots}");
+        }
+    }
+
+    /// The chart reserves half of the API server's 256 KiB for the controller's annotations.
+    #[test]
+    fn the_annotations_of_the_largest_grant_fit_in_the_reserved_space() {
+        // Each request annotation has 64 keys of 63 characters, and a label adds a limit's worker.
+        let (namespace, worker) = ("n".repeat(63), "w".repeat(63));
+        let lease = |key: String| GrantedLease {
+            uid: "u".repeat(MAX_UID_LENGTH),
+            slots: Some(MAX_WEIGHT),
+            token: MAX_TOKEN,
+            ..named(&namespace, &key, &[])
+        };
+        let mut leases = Vec::new();
+        for index in 0..MAX_ENTRIES {
+            let names = 0..slot_names::MAX_GRANTED_NAMES / MAX_ENTRIES;
+            leases.push(GrantedLease {
+                slot_names: names.map(|name| format!("{name:063}")).collect(),
+                ..lease(format!("{index:052}:{index:010}:{worker}"))
+            });
+            leases.push(lease(format!("{index:063}:{worker}")));
+            leases.push(GrantedLease {
+                kind: GrantedKind::Lock,
+                slots: None,
+                mode: Some(LockMode::Exclusive),
+                ..lease(format!("{index:063}"))
+            });
+        }
+        let record = Granted {
+            attempt: u32::MAX,
+            leases,
+        };
+        let tokens = [GrantedKind::ConcurrencyLimit, GrantedKind::Lock];
+        let tokens = tokens.map(|kind| record.tokens(kind, &namespace).unwrap().len());
+        let names = record.slot_name_annotations();
+        let names: usize = names.map(|(key, value)| key.len() + value.len()).sum();
+        let other_keys_and_attempt = 200;
+        let total =
+            record.render().unwrap().len() + tokens[0] + tokens[1] + names + other_keys_and_attempt;
+        assert!(total <= 128 * 1024, "{total} bytes");
+    }
+
     #[test]
     fn leases_that_no_controller_writes_are_refused() {
         let assert_rejected = |field: &'static str, change: &dyn Fn(&mut GrantedLease)| {

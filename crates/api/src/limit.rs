@@ -57,12 +57,23 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Names", type_ = "string", json_path = ".spec.slotNames", priority = 1),
+    printcolumn(name = "Paused-Names", type_ = "string", json_path = ".spec.pausedNames", priority = 1),
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].reason", priority = 1),
     validation = &rules::NAME_IS_KEY,
     validation = &rules::SELECTOR_GIVEN,
     validation = &rules::NO_OVERCOMMIT,
-    validation = &rules::STATUS_STAYS
+    validation = &rules::STATUS_STAYS,
+    validation = &rules::NAMED_SEGMENT_FITS,
+    validation = &rules::NAMES_NEED_FORMAT
 )]
 #[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = rules::at(&[
+    &rules::SLOTS_WITHIN_NAMES,
+    &rules::NAMES_NEED_HOLDERS,
+    &rules::NAMES_STAY,
+    &rules::PAUSED_KEYS_APPLY,
+])))]
 pub struct ConcurrencyLimitSpec {
     /// Number of slots. Defaults to 1. Lowering it never evicts running pods; new grants stop until
     /// usage is within the limit. Omit it from manifests if an autoscaler sets it.
@@ -77,7 +88,14 @@ pub struct ConcurrencyLimitSpec {
     #[schemars(
         length(min = 1, max = MAX_SLOT_NAMES),
         inner(length(max = MAX_SLOT_NAME_LENGTH)),
-        extend("x-kubernetes-list-type" = "atomic")
+        extend(
+            "x-kubernetes-list-type" = "atomic",
+            "x-kubernetes-validations" = rules::at(&[
+                &rules::NAMES_VALID,
+                &rules::NAMES_RANGE_BOUNDED,
+                &rules::NAMES_DISTINCT,
+            ]),
+        )
     )]
     pub slot_names: Vec<String>,
     /// Slot names that are not granted, each with a reason. The current holder keeps a paused name.
@@ -216,12 +234,13 @@ fn default_idle_seconds() -> i32 {
     DEFAULT_IDLE_SECONDS
 }
 
-/// Returns the schema of `pausedNames`, with the bounds of its values.
+/// Returns the schema of `pausedNames`, with the constraints on its keys and values.
 fn paused_names_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "maxProperties": MAX_PAUSED_NAMES,
         "additionalProperties": {"type": "string", "maxLength": MAX_PAUSE_REASON_LENGTH},
+        "x-kubernetes-validations": rules::at(&[&rules::PAUSED_KEYS_VALID]),
     })
 }
 

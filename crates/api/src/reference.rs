@@ -25,7 +25,7 @@ const EXTERNAL_TYPES: [(&str, &str); 2] = [
 
 /// Fields that only controllers and autoscalers read. The reference lists their names but not their
 /// descriptions.
-const INTERNAL_FIELDS: [&str; 15] = [
+const INTERNAL_FIELDS: [&str; 16] = [
     "status.attempt",
     "status.batch",
     "status.epoch",
@@ -37,6 +37,7 @@ const INTERNAL_FIELDS: [&str; 15] = [
     "status.leases[].rate",
     "status.leases[].uses",
     "status.level",
+    "status.nextName",
     "status.open",
     "status.previousBatch",
     "status.schema",
@@ -152,7 +153,12 @@ fn kind(
         out,
         "\n### {name}: rules\n\nThe API server rejects a spec that violates any of these rules:\n"
     );
-    let rules = list(&schema["x-kubernetes-validations"]).iter();
+    let spec = &schema["properties"]["spec"];
+    let fields = spec["properties"].as_object().into_iter().flatten();
+    let nodes = [schema, spec]
+        .into_iter()
+        .chain(fields.map(|(_, field)| field));
+    let rules = nodes.flat_map(|node| list(&node["x-kubernetes-validations"]));
     // Skip the status rules, because only controllers write the status.
     let rules = rules.filter(|rule| !text(&rule["rule"]).contains("has(self.status)"));
     let messages = rules.map(|rule| text(&rule["message"]).to_owned());

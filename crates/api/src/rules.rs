@@ -18,8 +18,16 @@
 //! (`maxItems`, `maxLength`) rather than actual sizes. `tests/it/crds.rs` installs them on the
 //! oldest and newest supported versions, and has an accepted and a rejected case for each.
 
+mod named;
+
 use kube::core::Rule;
 use serde_json::{Value, json};
+
+pub use named::{
+    NAMED_SEGMENT_FITS, NAMES_DISTINCT, NAMES_NEED_FORMAT, NAMES_NEED_HOLDERS, NAMES_RANGE_BOUNDED,
+    NAMES_STAY, NAMES_VALID, ONE_LEASE_PER_NAME, PAUSED_KEYS_APPLY, PAUSED_KEYS_VALID,
+    SLOTS_WITHIN_NAMES,
+};
 
 /// A CRD validation rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +41,7 @@ pub struct SchemaRule {
 }
 
 /// All rules. Each kind's definition lists the ones that apply to it.
-pub const ALL: [&SchemaRule; 21] = [
+pub const ALL: [&SchemaRule; 32] = [
     &NAME_IS_KEY,
     &NAME_IS_LOCK_KEY,
     &SELECTOR_GIVEN,
@@ -47,6 +55,17 @@ pub const ALL: [&SchemaRule; 21] = [
     &HOLDERS_BY_BATCH,
     &EPOCH_NEVER_BACK,
     &ONE_LEADER,
+    &NAMES_VALID,
+    &NAMES_RANGE_BOUNDED,
+    &NAMES_DISTINCT,
+    &SLOTS_WITHIN_NAMES,
+    &NAMES_NEED_HOLDERS,
+    &NAMES_STAY,
+    &PAUSED_KEYS_VALID,
+    &PAUSED_KEYS_APPLY,
+    &NAMED_SEGMENT_FITS,
+    &NAMES_NEED_FORMAT,
+    &ONE_LEASE_PER_NAME,
     &CLAIM_STAYS,
     &CLAIM_ASKS,
     &CLAIM_RATE_HAS_NO_LOCKS,
@@ -65,8 +84,21 @@ impl From<&SchemaRule> for Rule {
 
 /// Renders rules as the value of a schema's `x-kubernetes-validations` extension.
 pub(crate) fn at(rules: &[&SchemaRule]) -> Value {
-    let rule = |rule: &&SchemaRule| json!({"rule": rule.cel, "message": rule.message});
-    rules.iter().map(rule).collect()
+    rules.iter().copied().map(validation).collect()
+}
+
+/// Renders one entry of `x-kubernetes-validations`.
+pub(crate) fn validation(rule: &SchemaRule) -> Value {
+    let (cel, message) = (rule.cel, rule.message);
+    match named::MESSAGE_EXPRESSIONS
+        .iter()
+        .find(|(of, _)| *of == rule)
+    {
+        Some((_, expression)) => {
+            json!({"rule": cel, "message": message, "messageExpression": expression})
+        }
+        None => json!({"rule": cel, "message": message}),
+    }
 }
 
 /// Limits: the name must map to a key, or no pod could refer to the limit.

@@ -153,6 +153,16 @@ mod tests {
     }
 
     #[test]
+    fn a_crd_that_prunes_slot_names_is_outdated() {
+        let (ours, mut older) = (limits(), limits());
+        let spec = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
+        let fields = older.pointer_mut(spec).unwrap().as_object_mut().unwrap();
+        fields.retain(|name, _| !name.ends_with("Names"));
+        let missing = "ConcurrencyLimit.spec.pausedNames, ConcurrencyLimit.spec.slotNames";
+        assert_eq!(crd_lacks(&ours, &older), missing);
+    }
+
+    #[test]
     fn fields_and_values_that_an_older_crd_refuses_are_named() {
         let (ours, mut older) = (limits(), limits());
         let root = "/spec/versions/0/schema/openAPIV3Schema/properties";

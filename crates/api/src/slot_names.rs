@@ -414,3 +414,7 @@ fn check_paused(paused: &BTreeMap<String, String>, is_family: bool) -> Result<()
     }
     Ok(())
 }
+
+#[cfg(test)]
+#[path = "slot_names_tests.rs"]
+mod tests;

@@ -132,6 +132,7 @@ pub struct LedgerStatus<A> {
 /// Current state of a `ConcurrencyLimit`. Written by the controller.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
+#[schemars(transform = add_name_rule)]
 pub struct ConcurrencyLimitStatus {
     /// The fields that limits and locks share.
     #[serde(flatten)]
@@ -162,6 +163,13 @@ pub struct ConcurrencyLimitStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = MAX_SLOT_NAMES))]
     pub next_name: Option<i32>,
+}
+
+/// Appends the rule for slot names to the rules of [`LedgerStatus`], which `extend` would replace.
+fn add_name_rule(status: &mut Schema) {
+    if let Some(Value::Array(shared)) = status.get_mut("x-kubernetes-validations") {
+        shared.push(rules::validation(&rules::ONE_LEASE_PER_NAME));
+    }
 }
 
 /// The leaky bucket level of a limit with `decay` when the status was written: capacity that is

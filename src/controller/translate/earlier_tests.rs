@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::patch::granted_lease;
 use super::{claim, limit, pod, status_json};
+use crate::api::{Granted, names};
 use crate::ledger::{
     ClaimOptions, Command, Effect, Epoch, Ledger, LimitKind, MemoryBounds, Micros, Now, Options,
     Parsed, RequestView, Tick, Uid,
@@ -50,6 +52,25 @@ fn every_stored_status_is_read_and_written_back_unchanged() {
             assert_eq!(again, object["status"]);
         }
     }
+}
+
+#[test]
+fn every_stored_grant_record_is_written_back_byte_for_byte() {
+    let mut records = 0;
+    for object in objects("Pod") {
+        let Some(stored) = object["metadata"]["annotations"][names::GRANTED].as_str() else {
+            continue;
+        };
+        let granted = pod(read(&object), None).granted.unwrap();
+        let again = Granted {
+            leases: granted.leases.iter().map(granted_lease).collect(),
+            ..Granted::parse(stored).unwrap()
+        };
+        assert_eq!(again.render().unwrap(), stored);
+        assert_eq!(again.slot_name_annotations().count(), 0);
+        records += 1;
+    }
+    assert!(records >= 3, "only {records} records");
 }
 
 #[test]

@@ -221,6 +221,30 @@ fn the_first_version_can_read_all_leases_except_those_of_jobs() {
     );
 }
 
+/// Versions without slot names support formats up to 2, and quarantine a limit with a later one.
+/// They must be able to parse the status for that, and their CRDs must not prune the format.
+#[test]
+fn a_named_status_differs_only_by_its_format_and_by_fields_that_are_pruned() {
+    let named = Lease {
+        slot_names: Some(["amber".into()].into()),
+        ..lease(Amount::Slots(1))
+    };
+    let state = LimitState {
+        next_name: Some(1),
+        ..state(LimitKind::Limit, vec![named])
+    };
+    let path = "concurrencylimits";
+    let status = status_json(LimitKind::Limit, &state, &"ns".into());
+    assert_eq!(status["schema"], 3);
+    let mut found = incompatibilities(path, &first_version_schema(path)["status"], &status);
+    found.sort();
+    let pruned = ["adopted[].slotNames", "leases[].slotNames", "nextName"];
+    assert_eq!(
+        found,
+        pruned.map(|field| format!("{path}.{field} is dropped"))
+    );
+}
+
 #[test]
 fn a_claim_is_read_by_the_first_version() {
     let spec = SlotClaimSpec {

@@ -41,3 +41,5 @@ mod earlier_tests;
 mod format_tests;
 #[cfg(test)]
 mod kubelet_tests;
+#[cfg(test)]
+mod slot_name_tests;

@@ -99,7 +99,8 @@ async fn the_largest_claim_is_within_the_budget_of_the_rules() {
     let grants: Vec<Value> = (0..128)
         .map(|index| {
             json!({"kind": "ConcurrencyLimit", "namespace": "n".repeat(63), "key": format!("{}{index:03}", "k".repeat(250)),
-                "uid": "u".repeat(64), "slots": 64_000_000, "token": 1_i64 << 52})
+                "uid": "u".repeat(64), "slots": 64_000_000, "token": 1_i64 << 52,
+                "slotNames": ["a".repeat(63), "b".repeat(63)]})
         })
         .collect();
     let status = json!({"phase": "Granted", "attempt": 0, "grants": grants, "leaseDurationSeconds": 60,
@@ -125,6 +126,12 @@ async fn kubectl_get_shows_phase_reason_and_holder() {
         json!({"phase": "Denied", "attempt": 0, "reason": "NotFound", "message": "gpu-is-missing"});
     let denied = json!([{"op": "add", "path": "/status", "value": denied}]);
     json_patch(&claims, "b", true, denied).await.unwrap();
+    create(&claims, Kind::Claim, "c", &spec).await.unwrap();
+    let unnamed = json!({"kind": "ConcurrencyLimit", "namespace": "ns", "key": "db", "uid": "u", "slots": 2, "token": 1});
+    let mut named = unnamed.clone();
+    named["slotNames"] = json!(["2", "3"]);
+    let granted = json!([{"op": "add", "path": "/status", "value": {"phase": "Granted", "grants": [unnamed, named]}}]);
+    json_patch(&claims, "c", true, granted).await.unwrap();
     let text = kubectl(plane, &namespace, "get sclaim");
     let rows = words(&text);
     assert_eq!(
@@ -141,7 +148,7 @@ async fn kubectl_get_shows_phase_reason_and_holder() {
     let wide = kubectl(plane, &namespace, "get sclaim -o wide");
     let rows = words(&wide);
     let head = [
-        "NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "USER", "MESSAGE", "AGE",
+        "NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "USER", "MESSAGE", "AGE", "NAMES",
     ];
     assert_eq!(rows[0], head, "{wide}");
     let row = [
@@ -154,6 +161,7 @@ async fn kubectl_get_shows_phase_reason_and_holder() {
         "gpu-is-missing",
     ];
     assert_eq!(rows[2][..7], row, "{wide}");
+    assert_eq!(rows[3].last(), Some(&r#"["2","3"]"#), "{wide}");
 }
 
 /// Patches a claim, or its status.

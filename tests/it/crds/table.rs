@@ -1,5 +1,4 @@
-//! Loads the test cases in `tests/cases/crd_rules.yaml` and `claim_rules.yaml`, and expands their
-//! shorthand.
+//! Loads the test cases in `tests/cases/*_rules.yaml`, and expands their shorthand.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 pub(super) struct Case {
     pub(super) story: String,
     pub(super) rule: Option<String>,
-    /// Left out in the table of claims, which has no other kind.
+    /// Omitted in the tables of claims and slot names, which have one kind each.
     #[serde(default)]
     pub(super) kinds: Vec<Kind>,
     pub(super) name: Option<String>,
@@ -48,7 +47,47 @@ pub(super) fn cases() -> Vec<Case> {
         case.kinds = vec![Kind::Claim];
         cases.push(case);
     }
+    cases.extend(name_cases());
     cases
+}
+
+/// Returns the cases for limits with slot names.
+pub(super) fn name_cases() -> Vec<Case> {
+    let mut cases: Vec<Case> =
+        serde_yaml::from_str(include_str!("../../cases/name_rules.yaml")).unwrap();
+    cases.extend(serde_json::from_value::<Vec<Case>>(largest_name_cases()).unwrap());
+    for case in &mut cases {
+        case.kinds = vec![Kind::Limit];
+    }
+    cases
+}
+
+/// Returns the cases that are too large for the table. The server cancels a rule that exceeds its
+/// cost budget at run time, even if the estimate was accepted.
+fn largest_name_cases() -> Value {
+    let names: Vec<String> = (0..1000).map(|index| format!("{index:063}")).collect();
+    let spec = json!({"slots": 1000, "slotNames": names});
+    let mut family = spec.clone();
+    family["perWorker"]["overrides"] = names.iter().map(|worker| (worker.as_str(), 1000)).collect();
+    let paused = |name| (format!("{}:{name}", "w".repeat(253)), "r".repeat(200));
+    family["pausedNames"] = names.iter().map(paused).collect();
+    let leases = |distinct: usize| {
+        let leases = (0..1000).map(|index| format!("u{index}@1+{}", names[index % distinct]));
+        json!([{"schema": 3, "lastToken": 1, "leases": leases.collect::<Value>()}])
+    };
+    let too_many: Value = (0..1001).map(|index| index.to_string()).collect();
+    json!([
+        {"story": "the largest spec", "rule": "paused-keys-valid", "spec": family, "verdict": "accepted"},
+        {"story": "1001 names", "spec": {"slotNames": too_many}, "verdict": "refused", "message": "at most 1000 items"},
+        {"story": "a reason of 201 characters", "verdict": "refused", "message": "spec.pausedNames.a: Too long",
+         "spec": {"slotNames": ["a"], "pausedNames": {"a": "r".repeat(201)}}},
+        {"story": "a reason of 200 multi-byte characters", "verdict": "accepted",
+         "spec": {"slotNames": ["a"], "pausedNames": {"a": "é".repeat(200)}}},
+        {"story": "1000 named leases", "rule": "one-lease-per-name", "spec": spec, "steps": leases(1000),
+         "verdict": "accepted"},
+        {"story": "one duplicate in 1000 leases", "rule": "one-lease-per-name", "spec": spec, "steps": leases(999),
+         "verdict": "refused"},
+    ])
 }
 
 /// Changes a value as a JSON merge patch does, which is how the table of claims writes a step.
@@ -72,7 +111,7 @@ pub(super) fn merge(value: &mut Value, patch: &Value) {
 /// Writes out the short form that the table has for a status.
 pub(super) fn status(kind: Kind, step: &Value) -> Value {
     let mut status = step.clone();
-    status["schema"] = json!(1);
+    status["schema"] = step.get("schema").cloned().unwrap_or(json!(1));
     for list in ["leases", "adopted"] {
         status[list] = match &step[list] {
             Value::String(many) => {
@@ -94,7 +133,9 @@ pub(super) fn status(kind: Kind, step: &Value) -> Value {
 }
 
 fn lease(kind: Kind, short: &str) -> Value {
-    let (holder, token) = short.split_once('@').unwrap();
+    let mut parts = short.split('+');
+    let (holder, token) = parts.next().unwrap().split_once('@').unwrap();
+    let names: Vec<&str> = parts.collect();
     let (uid, amount) = holder
         .split_once('=')
         .map_or((holder, None), |(uid, amount)| (uid, Some(amount)));
@@ -106,6 +147,9 @@ fn lease(kind: Kind, short: &str) -> Value {
         Kind::Limit => lease["slots"] = json!(amount.unwrap_or("1").parse::<i64>().unwrap()),
         Kind::Lock => lease["mode"] = json!(amount.unwrap_or("Shared")),
         Kind::Claim => unreachable!("a claim has no leases"),
+    }
+    if !names.is_empty() {
+        lease["slotNames"] = json!(names);
     }
     lease
 }
