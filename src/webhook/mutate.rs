@@ -16,9 +16,11 @@ const ATTEMPT_DIGITS_MAX: usize = 9;
 /// The "gate" policy: adds the scheduling gate and managed label to a pod that requests slots or
 /// locks.
 ///
-/// If the pod is a copy of an exported one, also removes the old grant record and node name.
+/// If the pod is a copy of an exported one, also removes the old grant record, slot names and
+/// node name.
 pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     let mut patch = remove_annotations(pod, &names::CONTROLLER_ANNOTATIONS);
+    patch.extend(remove_slot_names(pod));
     let finalizers = pod.pointer("/metadata/finalizers");
     if let Some(finalizers) = finalizers.and_then(Value::as_array) {
         let others = finalizers.iter().filter(|it| *it != names::FINALIZER);
@@ -39,6 +41,16 @@ pub(super) fn gate(pod: &Value) -> Vec<PatchOperation> {
     }
     patch.extend(missing_gate(pod));
     patch
+}
+
+/// Returns operations that remove all annotations with slot names.
+fn remove_slot_names(pod: &Value) -> impl Iterator<Item = PatchOperation> {
+    let annotations = pod
+        .pointer("/metadata/annotations")
+        .and_then(Value::as_object);
+    let keys = annotations.into_iter().flat_map(|all| all.keys());
+    keys.filter(|key| key.starts_with(names::SLOT_NAMES_PREFIX))
+        .map(|key| remove(&metadata_path("annotations", key)))
 }
 
 /// Returns an operation that adds the scheduling gate, if the pod lacks it.
@@ -171,6 +183,7 @@ mod tests {
         let record = json!({
             "example.com/note": "x", "sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1",
             "sluice.dev/lock-tokens": "deploy=1", "sluice.dev/attempt": "3",
+            "sluice.dev/slot-names.gpu": "2,3", "sluice.dev/slot-names.staging": "amber",
         });
         let mut copy = json!({
             "metadata": {"annotations": record, "labels": {"sluice.dev/managed": "true"},

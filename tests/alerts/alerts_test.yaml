@@ -106,7 +106,8 @@ tests:
 - name: the remaining alerts fire
   interval: 1m
   input_series:
-  - {series: 'sluice_waiting_requests{reason="LimitPaused"}', values: '6x1600'}
+  - {series: 'sluice_waiting_requests{reason="LimitPaused"}', values: '4x1600'}
+  - {series: 'sluice_waiting_requests{reason="NamesPaused"}', values: '2x1600'}
   - {series: 'sluice_unguarded', values: '1x60'}
   - {series: 'sluice_requests_beyond_bound_total', values: '0x10 7x60'}
   - {series: 'sluice_releases_total{kind="presumed"}', values: '0x10 1x60'}
@@ -118,7 +119,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info}
       exp_annotations:
-        summary: "6 pods or clients have been waiting for paused limits for a day."
+        summary: "6 pods or clients have been waiting for paused limits or slot names for a day."
         runbook_url: https://github.com/sluice-dev/sluice/blob/main/docs/runbook.md#sluicepausedforaday
   - eval_time: 20m
     alertname: SluiceUnguarded

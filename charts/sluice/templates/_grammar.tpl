@@ -94,7 +94,7 @@ strings.quote({{ . }}.size() > 64 ? {{ . }}.substring(0, 64) + '...' : {{ . }}) 
 
 {{/*
 CEL: the total size of a pod's annotations in bytes. The API server allows 262144. Half of that is reserved for the
-controller, which writes at most 110000: the grant record for 192 leases with maximum-length names, plus the tokens.
+controller: the grant record for 192 leases with maximum-length names, plus the tokens and 256 slot names, fit in it.
 Without that space it could neither raise the attempt nor record a grant. Argument: the variable name.
 */}}
 {{- define "sluice.grammar.bytes" -}}

@@ -4,13 +4,15 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use super::plane::{
-    GATE, World, annotated, annotation, asking, create_dry, is_gated, must_say, pod, refusal, world,
+    GATE, World, annotated, annotation, asking, create_dry, is_gated, must_say, pod, refusal,
+    workload, world,
 };
 
 by_policy_and_webhook! {
     requests_are_gated_and_labelled,
     what_the_user_wrote_stays,
     other_pods_are_left_alone,
+    a_pod_cannot_choose_its_slot_names,
     a_pod_that_skips_the_scheduler_is_refused,
     mirror_pods_are_left_alone_and_others_cannot_pass_for_one,
     a_copy_of_a_pod_asks_anew,
@@ -131,7 +133,8 @@ async fn mirror_pods_are_left_alone_and_others_cannot_pass_for_one(world: World)
 /// also write such records by hand.
 async fn a_copy_of_a_pod_asks_anew(world: World) {
     let record = json!({"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1", "sluice.dev/lock-tokens": "deploy=1",
-        "sluice.dev/attempt": "timed-out", "sluice.dev/confirmed-by": "kubelet", "example.com/note": "x"});
+        "sluice.dev/attempt": "timed-out", "sluice.dev/confirmed-by": "kubelet", "example.com/note": "x",
+        "sluice.dev/slot-names.gpu": "2,3", "sluice.dev/slot-names.staging": "amber"});
     let labels = json!({"sluice.dev/managed": "true"});
     let finalizers = json!(["example.com/mine", "sluice.dev/confirm-end"]);
     let mut copy = pod(
@@ -163,6 +166,26 @@ async fn a_copy_of_a_pod_asks_anew(world: World) {
         let made = create_dry(&client, &world.namespace, &asks).await.unwrap();
         assert!(is_gated(&made), "{made:?}");
     }
+}
+
+async fn a_pod_cannot_choose_its_slot_names(world: World) {
+    let key = "sluice.dev/slot-names.staging";
+    let forged = pod("pod", json!({"annotations": {key: "amber"}}));
+    let created = world.would_create(&forged).await.unwrap();
+    assert_eq!(annotation(&created, key), None);
+
+    world.waiting("waiting").await;
+    let answer = world
+        .edit(&world.dev(), "waiting", &annotated(key, "amber"))
+        .await;
+    must_say(
+        "guard",
+        answer,
+        "slot-names.staging: only the Sluice controller",
+    );
+
+    let template = workload("Job", "job", &json!({"annotations": {key: "amber"}}));
+    must_say("template", world.would_create(&template).await, key);
 }
 
 async fn annotations_that_mean_nothing_are_refused(world: World) {

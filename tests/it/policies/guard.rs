@@ -22,6 +22,8 @@ fn forbidden_when_open() -> Vec<(Value, String)> {
         ("annotation", "granted", json!("[]"), controllers),
         ("annotation", "granted", Value::Null, controllers),
         ("annotation", "tokens", json!("gpu=9"), ""),
+        ("annotation", "slot-names.gpu", json!("3"), controllers),
+        ("annotation", "slot-names.gpu", Value::Null, controllers),
         ("annotation", "attempt", json!("1"), ""),
         ("annotation", "anything", json!("1"), ""),
         ("label", "managed", Value::Null, ""),

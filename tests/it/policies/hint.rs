@@ -1,4 +1,5 @@
-//! Tests the warnings that `kubectl apply` prints when a Sluice annotation or label has no effect.
+//! Tests the warnings that `kubectl apply` prints when a Sluice annotation, label or slot
+//! name has no effect.
 //!
 //! The tests apply objects as an administrator, because the other policies restrict administrators
 //! least.
@@ -233,6 +234,72 @@ async fn what_other_tools_do_not_pass_to_their_pods_is_warned_of() {
     let said = world.warned(&of_tool(TOOLS[0], [&nothing, &asks, &nothing]));
     let says = "the sluice.dev annotations on the Job leader have no effect";
     assert!(said.contains(says), "{said}");
+}
+
+fn limit(spec: &Value) -> Value {
+    json!({"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "metadata": {"name": "staging"}, "spec": spec})
+}
+
+#[tokio::test]
+async fn slot_names_without_effect_cause_a_warning() {
+    let world = world("hint-names").await;
+    let list = json!(["amber", "birch", "cedar"]);
+    eventually("the warning", async || {
+        match world.warned(&limit(&json!({"slotNames": list}))) {
+            text if text.contains("3 names but 1 slot: set spec.slots: 3") => Ok(()),
+            text => Err(text),
+        }
+    })
+    .await;
+    let family = |paused: &str| json!({"slots": 4, "slotNames": ["1..8"], "perWorker": {"overrides": {"big": 8}}, "pausedNames": {paused: "x"}});
+    for (spec, expected) in [
+        (
+            json!({"slots": 4, "slotNames": ["0..7"]}),
+            "8 names but 4 slots: set spec.slots: 8",
+        ),
+        (
+            json!({"slots": 3, "slotNames": list, "pausedNames": {"brich": "x"}}),
+            "paused name brich has no effect",
+        ),
+        (family("w:0"), "paused name w:0 has no effect"),
+        (family("9"), "paused name 9 has no effect"),
+        (family("01"), "paused name 01 has no effect"),
+    ] {
+        let warning = world.warned(&limit(&spec));
+        assert!(warning.contains(expected), "{spec}: {warning}");
+    }
+    let paused = json!({"slots": 3, "slotNames": list, "pausedNames": {"birch": "x"}});
+    for spec in [json!({"slots": 2}), paused, family("w:8"), family("1")] {
+        assert_eq!(world.warned(&limit(&spec)), "", "{spec}");
+    }
+}
+
+#[tokio::test]
+async fn an_update_repeats_a_warning_about_names_only_if_it_changes_the_cause() {
+    let world = world("hint-names-update").await;
+    let spec =
+        json!({"slots": 2, "slotNames": ["amber", "birch", "cedar"], "pausedNames": {"old": "x"}});
+    let mut stored = limit(&spec);
+    // Without this annotation, kubectl adds its own warning.
+    stored["metadata"]["annotations"] =
+        json!({"kubectl.kubernetes.io/last-applied-configuration": stored.to_string()});
+    world.create(&world.dev(), &stored).await.unwrap();
+    let update = |field: &str, value: Value| {
+        let mut spec = spec.clone();
+        spec[field] = value;
+        world.warned(&limit(&spec))
+    };
+    eventually("the warning", async || match update("slots", json!(1)) {
+        text if text.contains("3 names but 1 slot") => Ok(()),
+        text => Err(text),
+    })
+    .await;
+    assert_eq!(update("pausedNames", json!({"old": "x", "birch": "y"})), "");
+    let warning = update("slotNames", json!(["amber", "birch"]));
+    assert!(
+        warning.contains("paused name old has no effect"),
+        "{warning}"
+    );
 }
 
 #[tokio::test]

@@ -231,7 +231,7 @@ impl World {
     pub(super) async fn opened(&self, name: &str) {
         self.waiting(name).await;
         let open_gate = json!({
-            "metadata": {"annotations": {"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1"},
+            "metadata": {"annotations": {"sluice.dev/granted": "{}", "sluice.dev/tokens": "gpu=1", "sluice.dev/slot-names.gpu": "2"},
                 "finalizers": ["sluice.dev/confirm-end"]},
             "spec": {"schedulingGates": null}
         });
