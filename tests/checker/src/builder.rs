@@ -24,7 +24,8 @@
 //! | `by-hand` | attributes the last write to the test, so it is not reported as a violation |
 //!
 //! `field=value` sets a spec field in `edit` and in commands that create an object, and a status
-//! field in `write`. On a pod, it sets one of our annotations or the `worker` label.
+//! field in `write`. On a pod, it sets one of our annotations or the `worker` label. The names in
+//! `slotNames` are separated by `+`, as in `slotNames=amber+birch`.
 
 use std::collections::BTreeMap;
 
@@ -206,7 +207,8 @@ impl Script {
         self.write(kind, name, Some(object));
     }
 
-    fn write(&mut self, kind: Kind, name: &str, mut object: Option<Value>) {
+    /// Writes an object, or deletes it.
+    pub(super) fn write(&mut self, kind: Kind, name: &str, mut object: Option<Value>) {
         self.revision += 1;
         if let (Some(object), 1..) = (&mut object, self.seconds) {
             let time = jiff::Timestamp::from_second(START_SECONDS + self.seconds).unwrap();
@@ -230,6 +232,9 @@ impl Script {
             self.batches += 1;
             status["previousBatch"] = status["batch"].take();
             status["batch"] = json!(format!("b{}", self.batches));
+            if object["spec"]["slotNames"].is_array() {
+                status["schema"] = json!(3);
+            }
         }
         for change in changes {
             if let Some(lease) = change.strip_prefix('+') {
@@ -383,5 +388,8 @@ fn set(kind: Kind, object: &mut Value, fields: &[&str]) {
 /// Sets one field. A value that is not JSON is a string.
 fn put(object: &mut Value, field: &str) {
     let (name, value) = field.split_once('=').unwrap();
-    object[name] = serde_json::from_str(value).unwrap_or_else(|_| json!(value));
+    object[name] = match name {
+        "slotNames" if value != "null" => value.split('+').collect(),
+        _ => serde_json::from_str(value).unwrap_or_else(|_| json!(value)),
+    };
 }

@@ -13,7 +13,7 @@ use super::evidence::End;
 use super::limit::Limit;
 use super::pod::Pod;
 use super::request::Entry;
-use super::version::{ObjectRef, Version};
+use super::version::{Kind, ObjectRef, Version};
 use super::write::Write;
 
 /// All objects that exist or existed.
@@ -175,6 +175,12 @@ impl ClusterState {
     /// Whether a pod or claim was there before this limit was created.
     pub(super) fn is_older(&self, uid: &str, limit: &Limit) -> bool {
         self.born.get(uid) < self.born.get(&limit.uid)
+    }
+
+    /// Returns `true` if this UID belongs to an existing whole Job.
+    pub(super) fn is_job(&self, uid: &str) -> bool {
+        let mut uids = self.uids.iter();
+        uids.any(|(place, it)| place.kind == Kind::Job && it == uid)
     }
 
     fn note_birth(&mut self, uid: &str) {

@@ -67,6 +67,7 @@ mod resolve;
 mod rules;
 mod scenario;
 mod scope;
+mod slot_names;
 mod summary;
 #[cfg(test)]
 mod tests;

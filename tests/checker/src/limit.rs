@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::request::{Amount, Entry, text};
+use super::slot_names::read_spec_names;
 use super::version::{Kind, ObjectRef};
 
 const RELEASE: &str = "sluice.dev/release";
@@ -21,6 +22,10 @@ pub struct Limit {
     pub uid: String,
     /// Capacity of a limit. For a lock, only the modes of its holders matter.
     pub slots: i64,
+    /// The names of the slots in list order, with a range expanded. Empty for an unnamed limit.
+    pub slot_names: Vec<String>,
+    /// The keys of `spec.pausedNames`.
+    pub paused_names: BTreeSet<String>,
     /// How many of these slots are used outside Sluice, as last reported.
     pub outside: i64,
     /// How many of these slots the holders of one namespace may have.
@@ -97,6 +102,8 @@ pub enum Allows {
 /// The status, which controllers write.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Status {
+    /// The format version, or 0 if the status was never written.
+    pub schema: i64,
     pub last_token: i64,
     /// Number of the leader's term.
     pub epoch: i64,
@@ -121,12 +128,15 @@ impl Limit {
         let released = metadata["annotations"][RELEASE].as_str();
         let released = released.into_iter().flat_map(|uids| uids.split(','));
         let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        let paused = spec["pausedNames"].as_object().into_iter().flatten();
         let is_derived = metadata["annotations"][PARENT].is_string();
         Self {
             kind,
             has_lost_owner: is_derived && metadata["ownerReferences"].is_null(),
             uid: text(&metadata["uid"]),
             slots: spec["slots"].as_i64().unwrap_or(0),
+            slot_names: read_spec_names(&spec["slotNames"]),
+            paused_names: paused.map(|(name, _)| name.clone()).collect(),
             outside: outside(kind, object),
             namespace_max: spec["maxSlotsPerNamespace"].as_i64(),
             is_fair: spec["sharing"] == "Fair",
@@ -174,10 +184,13 @@ impl Limit {
     }
 }
 
-/// What is used outside Sluice. Only limits whose slots are held have that.
+/// What is used outside Sluice. Only limits whose slots are held and unnamed have that.
 fn outside(kind: Kind, object: &Value) -> i64 {
     let spec = &object["spec"];
-    let counts = kind == Kind::Limit && spec["perWorker"].is_null() && spec["decay"].is_null();
+    let counts = kind == Kind::Limit
+        && spec["perWorker"].is_null()
+        && spec["decay"].is_null()
+        && spec["slotNames"].is_null();
     let said = object["metadata"]["annotations"][OUTSIDE].as_str();
     let number = said.filter(|_| counts).and_then(|it| it.split(' ').next());
     number.and_then(|it| it.parse().ok()).unwrap_or(0)
@@ -199,6 +212,7 @@ impl Status {
         let (leases, adopted) = (entries("leases"), entries("adopted"));
         let level = &status["level"];
         Self {
+            schema: status["schema"].as_i64().unwrap_or(0),
             last_token: status["lastToken"].as_i64().unwrap_or(0),
             epoch: status["epoch"].as_i64().unwrap_or(0),
             leader: word("leader"),

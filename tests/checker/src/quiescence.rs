@@ -14,6 +14,7 @@ use super::cluster_state::ClusterState;
 use super::evidence::{End, has_ended, was_released};
 use super::limit::{Limit, Mode};
 use super::request::Entry;
+use super::slot_names::is_complete;
 use super::version::{History, Kind, ObjectRef};
 use super::violation::{Invariant, Violation};
 use super::waiters::{LEASES_MAX, grantable};
@@ -65,7 +66,7 @@ fn counts(limit: &Limit) -> bool {
     limit.family_label.is_none() && limit.mode != Mode::Disabled
 }
 
-/// Entries of holders that have ended, or of attempts that were given up.
+/// Entries of holders that have ended, of attempts that were given up, or with outdated names.
 fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
     let told = |entry: &Entry| match world.candidate(&entry.uid) {
         None => Some("which never existed"),
@@ -77,6 +78,9 @@ fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<Stri
             Some("which an operator released")
         }
         Some(holder) if gave_up(holder, entry) => Some("whose request gave that attempt up"),
+        Some(holder) if limit.is_named() && lacks_names(holder, place, entry) => {
+            Some("whose record has other names")
+        }
         Some(_) => None,
     };
     let entries = limit.status.entries();
@@ -112,6 +116,14 @@ fn gave_up(holder: Candidate<'_>, entry: &Entry) -> bool {
         Candidate::Claim(claim) => (claim.last.phase == Phase::Pending, claim.last.attempt),
     };
     waits && attempt.is_some_and(|it| it > entry.attempt)
+}
+
+/// Returns `true` if the holder's record names all its slots, and the entry has other names or none.
+fn lacks_names(holder: Candidate<'_>, place: &ObjectRef, entry: &Entry) -> bool {
+    let lease = holder.record().and_then(|it| it.lease_on(place));
+    lease.is_some_and(|it| {
+        is_complete(&it.slot_names, it.amount.slots()) && it.slot_names != entry.slot_names
+    })
 }
 
 /// Live holders that the limit does not count, although their own record names it.

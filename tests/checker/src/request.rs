@@ -8,6 +8,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::limit::Decay;
+use super::slot_names::read_names;
 use super::version::{Kind, ObjectRef};
 
 /// The number that stands for the attempt `timed-out`.
@@ -142,6 +143,8 @@ pub struct Entry {
     pub linger_seconds: Option<i64>,
     /// The part of the limit's rate that only this holder may use.
     pub comes_back: Option<Decay>,
+    /// The names of its slots. Empty if it has none.
+    pub slot_names: Vec<String>,
 }
 
 impl Entry {
@@ -158,6 +161,7 @@ impl Entry {
             rate: lease["rate"] == true,
             linger_seconds: lease["lingerSeconds"].as_i64(),
             comes_back: Decay::read(&lease["comesBack"]),
+            slot_names: read_names(&lease["slotNames"]),
         })
     }
 
@@ -193,6 +197,8 @@ pub struct RecordedLease {
     pub token: i64,
     /// Taken from a limit with `decay`, so it holds nothing.
     pub rate: bool,
+    /// The names of its slots. Empty if it has none.
+    pub slot_names: Vec<String>,
 }
 
 impl Record {
@@ -240,6 +246,7 @@ impl RecordedLease {
             amount: Amount::read(lease)?,
             token: lease["token"].as_i64()?,
             rate: lease["rate"] == true,
+            slot_names: read_names(&lease["slotNames"]),
         })
     }
 }

@@ -233,7 +233,8 @@ fn name_of(key: &str) -> String {
 }
 
 impl Held {
-    /// What a write changes, as in `+a Slots(1) t1 attempt 0; -b; 1 in use, 0 waiting`.
+    /// What a write changes, as in `+a Slots(1) t1 attempt 0; -b; 1 in use, 0 waiting`. Slot
+    /// names may follow the token, as in `t1 [amber]`.
     fn follow(&mut self, change: &str) {
         for part in change.split("; ") {
             let words: Vec<&str> = part.split(' ').collect();
@@ -242,7 +243,7 @@ impl Held {
                     self.holders.insert(name.to_owned(), 0);
                 }
                 [count, "in", "use,", ..] => self.in_use = count.parse().unwrap_or_default(),
-                [name, _, token, "attempt", _] => {
+                [name, _, token, .., "attempt", _] => {
                     let token = token.trim_start_matches('t').parse().unwrap_or_default();
                     let name = name.trim_start_matches('+').to_owned();
                     self.holders.insert(name, token);

@@ -37,6 +37,8 @@ pub struct LimitSummary {
     pub leases: usize,
     /// How many of these leases were taken for a rate.
     pub takes: usize,
+    /// How many of these leases have slot names.
+    pub named: usize,
     /// Writes of its status.
     pub status_versions: usize,
 }
@@ -80,6 +82,7 @@ impl fmt::Display for Summary {
                 highest_running,
                 leases,
                 takes,
+                named: _,
                 status_versions,
             } = limit;
             let capacity = if *slots > 0 {
@@ -127,6 +130,11 @@ impl History {
                     limit.leases = limit.leases.saturating_add(change.fresh.len());
                     let takes = change.fresh.iter().filter(|entry| entry.rate).count();
                     limit.takes = limit.takes.saturating_add(takes);
+                    let named = change
+                        .fresh
+                        .iter()
+                        .filter(|entry| !entry.slot_names.is_empty());
+                    limit.named = limit.named.saturating_add(named.count());
                     if change.old.is_some_and(|old| old.status != new.status) {
                         limit.status_versions = limit.status_versions.saturating_add(1);
                     }

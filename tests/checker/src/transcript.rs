@@ -111,6 +111,12 @@ fn limit_line(old: Option<&Limit>, new: Option<&Limit>) -> String {
             if old.mode != new.mode {
                 told.push(format!("mode {:?} → {:?}", old.mode, new.mode));
             }
+            if old.slot_names != new.slot_names {
+                told.push(format!("slotNames {:?}", new.slot_names));
+            }
+            if old.paused_names != new.paused_names {
+                told.push(format!("pausedNames {:?}", new.paused_names));
+            }
             if old.released != new.released {
                 told.push(format!("release annotation {:?}", new.released));
             }
@@ -132,8 +138,12 @@ fn status_words(old: &Status, new: &Status, told: &mut Vec<String>) {
     ] {
         for entry in new.iter().filter(|entry| !old.contains(entry)) {
             let (amount, token, attempt) = (entry.amount, entry.token, entry.attempt);
+            let names = match entry.slot_names.as_slice() {
+                [] => String::new(),
+                names => format!(" named {}", names.join(",")),
+            };
             told.push(format!(
-                "{word} + {} ({amount}, token {token}, {attempt})",
+                "{word} + {} ({amount}{names}, token {token}, {attempt})",
                 entry.name
             ));
         }

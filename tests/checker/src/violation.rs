@@ -20,7 +20,7 @@ pub enum Invariant {
     Token,
     /// 6: a holder gets the record of its grant once, and the record never changes.
     OpenGateOnce,
-    /// 7: the pods that may run at the same time fit, by their own records.
+    /// 7: the pods that may run at the same time fit and have disjoint slot names, by their own records.
     Physical,
     /// 8: attempts never go back, and nothing is granted before the recount.
     Recount,
@@ -38,11 +38,13 @@ pub enum Invariant {
     Rate,
     /// 15: a limit gives nothing to a namespace that it does not serve.
     Isolation,
+    /// 16: each named slot is granted with a free name, and a holder's lease and record have the same names.
+    Names,
 }
 
 impl Invariant {
     /// All of them, in order.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Capacity,
         Self::OneLease,
         Self::OpenGate,
@@ -58,6 +60,7 @@ impl Invariant {
         Self::Belief,
         Self::Rate,
         Self::Isolation,
+        Self::Names,
     ];
 
     /// Its number, from 1.
@@ -79,6 +82,7 @@ impl Invariant {
             Self::Belief => 13,
             Self::Rate => 14,
             Self::Isolation => 15,
+            Self::Names => 16,
         }
     }
 }

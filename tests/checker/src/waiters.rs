@@ -15,6 +15,8 @@ use super::version::{Kind, ObjectRef};
 
 /// Maximum number of leases in one status. A full status keeps further requests waiting.
 pub(super) const LEASES_MAX: usize = 1000;
+/// Maximum number of named slots in one request. A larger request is never granted.
+const REQUEST_NAMES_MAX: i64 = 256;
 
 /// A request that only a lack of room can keep waiting.
 struct Waiter<'a> {
@@ -160,6 +162,11 @@ fn waiter<'a>(
     let mut fits = !wants.keys().any(decays);
     let shares = |place: &ObjectRef| world.limit(place).is_some_and(|limit| limit.is_fair);
     let is_fair = wants.keys().any(shares);
+    let is_named = |place: &ObjectRef| world.limit(place).is_some_and(|limit| limit.is_named());
+    let named = wants.iter().filter(|(place, _)| is_named(place));
+    if named.fold(0, |sum, (_, want)| want.amount.slots().saturating_add(sum)) > REQUEST_NAMES_MAX {
+        return None;
+    }
     let mut lacks_share = false;
     for (place, want) in &wants {
         match standing(world, &asker, place, want) {
@@ -201,9 +208,12 @@ fn standing(world: &ClusterState, asker: &Asker<'_>, place: &ObjectRef, want: &W
     let share = limit.namespace_max.filter(|_| limit.decay.is_none());
     let most = share.map_or(limit.slots, |share| share.min(limit.slots));
     let too_small = limit.kind == Kind::Limit && want.amount.slots() > most;
+    let too_small = too_small || exceeds_unpaused_names(place, limit, want.amount);
     match limit.mode {
         Mode::Paused => Standing::Aside,
         _ if !allowed || limit.status.unreadable > 0 => Standing::Aside,
+        _ if limit.has_lost_names() => Standing::Aside,
+        _ if limit.is_named() && world.is_job(asker.uid) => Standing::Aside,
         Mode::Disabled => Standing::Fits,
         Mode::Active if limit.family_label.is_some() && want.family.is_none() => Standing::Aside,
         // The worker has no limit of its own yet. The controller can
@@ -225,6 +235,30 @@ fn standing(world: &ClusterState, asker: &Asker<'_>, place: &ObjectRef, want: &W
         Mode::Active if has_room(limit, asker.uid, want.amount) => Standing::Fits,
         Mode::Active => Standing::Waits,
     }
+}
+
+/// Returns `true` if the request cannot fit until a name is resumed. `limit` is the family if the
+/// worker's limit at `place` does not exist yet.
+fn exceeds_unpaused_names(place: &ObjectRef, limit: &Limit, amount: Amount) -> bool {
+    let worker = place.name.rsplit_once("--").map(|(_, worker)| worker);
+    let paused = limit.paused_in_service(worker.filter(|_| limit.family_label.is_some()));
+    !paused.is_empty() && amount.slots().saturating_add(count(paused.len())) > limit.slots
+}
+
+/// Returns the slots of a named limit that are neither held nor available: its idle paused names,
+/// or all slots while a holder's names are unknown.
+fn withheld_slots(limit: &Limit) -> i64 {
+    let entries = || limit.status.entries();
+    if limit.is_named() && entries().any(|entry| !entry.is_named()) {
+        return limit.slots;
+    }
+    let mut paused = limit.paused_in_service(None);
+    paused.retain(|name| !entries().any(|entry| entry.slot_names.contains(name)));
+    count(paused.len())
+}
+
+fn count(length: usize) -> i64 {
+    i64::try_from(length).unwrap_or(i64::MAX)
 }
 
 /// How many workers of a family have limits.
@@ -257,7 +291,8 @@ fn has_room(limit: &Limit, uid: &str, amount: Amount) -> bool {
     let fits = match amount {
         Amount::Slots(slots) => {
             let held = others.fold(slots, |sum, entry| sum.saturating_add(entry.amount.slots()));
-            held.saturating_add(limit.outside) <= limit.slots
+            let unavailable = limit.outside.saturating_add(withheld_slots(limit));
+            held.saturating_add(unavailable) <= limit.slots
         }
         Amount::Exclusive => others.next().is_none(),
         Amount::Shared => others.all(|entry| entry.amount == Amount::Shared),

@@ -3,7 +3,7 @@
 use sluice_checker::{Kind, ObjectRef, objects};
 use sluice_core::{
     Admits, Amount, Attempt, Decay, HolderKind, Lease, Level, LimitKey, LimitKind, LimitObject,
-    LimitState, Mode, Name, ReleasePolicy, Sharing, Uid,
+    LimitState, Mode, Name, NamedSlots, ReleasePolicy, Sharing, Uid,
 };
 
 /// Returns the checker's reference to a limit or lock.
@@ -20,6 +20,8 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
     let spec = object.spec.read();
     let family = spec.and_then(|it| it.family.as_ref());
     let slots = spec.map_or(0, |it| number(it.capacity));
+    let names = spec.and_then(|it| it.names.as_deref());
+    let paused = names.into_iter().flat_map(|it| it.paused().keys());
     objects::Limit {
         kind: object_ref(&object.key).kind,
         uid: object.uid.to_string(),
@@ -28,8 +30,10 @@ pub(crate) fn limit(object: &LimitObject) -> objects::Limit {
         } else {
             0
         },
+        slot_names: slot_names(names.map(NamedSlots::list)),
+        paused_names: paused.map(Name::to_string).collect(),
         outside: spec
-            .filter(|it| it.family.is_none() && it.decay.is_none())
+            .filter(|it| it.family.is_none() && it.decay.is_none() && it.names.is_none())
             .and(
                 object
                     .outside
@@ -71,6 +75,7 @@ fn status(status: &LimitState) -> objects::Status {
         units_per_slot: number(level.parts_per_slot),
     };
     objects::Status {
+        schema: status.schema,
         last_token: number(status.last_token.0),
         epoch: number(status.epoch.0),
         leader: status.leader.as_ref().map(Name::to_string),
@@ -103,7 +108,12 @@ fn entry(lease: &Lease) -> objects::Entry {
         rate: matches!(lease.amount, Amount::Rate(_)),
         linger_seconds: lease.linger.map(|it| number(it.0.div_ceil(1_000))),
         comes_back: lease.comes_back.map(decay),
+        slot_names: slot_names(lease.slot_names.as_deref()),
     }
+}
+
+pub(crate) fn slot_names(names: Option<&[Name]>) -> Vec<String> {
+    names.into_iter().flatten().map(Name::to_string).collect()
 }
 
 /// The core measures a period in milliseconds and the checker in seconds. Multiplying the slots by

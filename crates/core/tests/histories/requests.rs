@@ -121,6 +121,7 @@ fn record(granted: &Granted) -> objects::Record {
         amount: amount(lease.amount),
         token: number(lease.token.0),
         rate: matches!(lease.amount, Amount::Rate(_)),
+        slot_names: limits::slot_names(lease.slot_names.as_deref()),
     };
     objects::Record {
         attempt: attempt(granted.attempt),

@@ -10,6 +10,7 @@ mod claim_end;
 mod claim_lifecycle;
 mod epoch;
 mod isolation;
+mod names;
 mod once;
 mod open_gate;
 mod physical;
@@ -46,5 +47,6 @@ pub(super) fn all(scope: &Scope) -> Vec<Box<dyn Rule>> {
         Box::new(epoch::Epoch),
         Box::new(claim_lifecycle::ClaimLifecycle),
         Box::new(rate::Rate::default()),
+        Box::new(names::Names::default()),
     ]
 }

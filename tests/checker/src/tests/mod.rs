@@ -7,6 +7,7 @@ mod claim_lifecycle;
 mod claim_quiescence;
 mod claims;
 mod disabled;
+mod names;
 mod open_gates;
 mod quiescence;
 mod rates;

@@ -6,14 +6,14 @@ use crate::quiescence::check_quiescent;
 use crate::violation::Invariant;
 
 #[track_caller]
-fn quiet(history: impl Into<Script>) {
+pub(super) fn quiet(history: impl Into<Script>) {
     let script = history.into();
     let found = check_quiescent(&script.history(), &script.assumptions);
     assert!(found.is_empty(), "{}", told(&found));
 }
 
 #[track_caller]
-fn restless(history: impl Into<Script>, reason: &str) {
+pub(super) fn restless(history: impl Into<Script>, reason: &str) {
     let script = history.into();
     let found = check_quiescent(&script.history(), &script.assumptions);
     assert_eq!(found.len(), 1, "{}", told(&found));
