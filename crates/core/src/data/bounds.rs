@@ -11,6 +11,8 @@ pub const LEASES_MAX: usize = 1_000;
 pub const REQUEST_NAMES_MAX: u64 = 256;
 /// Maximum number of paused names that one message lists.
 pub const PAUSED_NAMES_LISTED_MAX: usize = 3;
+/// Length at which the reason for pausing a name is truncated in a message.
+pub const PAUSE_REASON_BYTES_MAX: usize = 80;
 /// Maximum length of an object name that the API server accepts.
 pub const OBJECT_NAME_BYTES_MAX: usize = 253;
 /// Estimated memory use of a request, in kilobytes per limit that it references.

@@ -335,6 +335,11 @@ impl Lease {
     pub fn names(&self) -> &[Name] {
         self.slot_names.as_deref().unwrap_or_default()
     }
+
+    /// Returns `true` if the lease has a name for each of its slots.
+    pub(crate) fn is_named(&self) -> bool {
+        Units::try_from(self.names().len()) == Ok(self.amount.units())
+    }
 }
 
 /// A status condition of a limit or lock.

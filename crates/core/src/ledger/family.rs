@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use super::Ledger;
 use super::timers::Timer;
 use crate::data::{Effect, FamilyRef, LimitKey, Name, Span, Uid};
-use crate::limit::{ChildAction, DesiredWorker, StaleReason, worker_spec};
+use crate::limit::{ChildAction, DesiredWorker, StaleReason};
 
 /// Idle timeout of a worker limit whose family no longer exists.
 const ORPHAN_IDLE_TIMEOUT: Span = Span::seconds(600);
@@ -102,7 +102,7 @@ impl Ledger {
             let limit = self.context.limits.get_or_insert(&worker_key);
             let overrides = spec.family.as_ref().map(|it| &it.overrides);
             let desired = DesiredWorker {
-                spec: worker_spec(&spec, &worker),
+                spec: spec.for_worker(&worker),
                 is_overridden: overrides.is_some_and(|it| it.contains_key(&worker)),
                 waited_for,
             };
@@ -161,6 +161,14 @@ impl Ledger {
                 }
             }
             ChildAction::Wait(at) => self.work_queue.wake(at, Timer::Limit(key.clone())),
+        }
+    }
+
+    /// Stops or resumes grants on worker limits that lack the slot names of their family.
+    pub(super) fn propagate_family_names(&mut self, family: &LimitKey) {
+        for key in self.context.limits.propagate_family_names(family) {
+            self.work_queue.limit(&key);
+            self.enqueue_requests_of(&key);
         }
     }
 

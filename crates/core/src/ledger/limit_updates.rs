@@ -56,6 +56,9 @@ impl Ledger {
             &self.options.process,
             self.context.now.tick,
         );
+        if delta.is_reshaped {
+            limits.inherit_family_names(&key);
+        }
         self.observe_epoch(&key);
         let limit = self.context.limits.get(&key);
         let lets_through = limit.is_some_and(|it| it.is_disabled() || it.is_open());
@@ -87,6 +90,9 @@ impl Ledger {
         }
         if delta.manual_quarantine {
             self.propagate_quarantine(key);
+        }
+        if delta.family_names {
+            self.propagate_family_names(key);
         }
         if delta.is_reshaped {
             self.invalidate_references(key);
@@ -346,6 +352,9 @@ impl Ledger {
             self.enqueue_requests_of(key);
         }
         self.apply_newer(object);
+        for conflict in applied.conflicts {
+            self.emit_for_limit(key, EventMessage::NameConflict(conflict));
+        }
         match applied.purpose {
             WritePurpose::Plain => {}
             WritePurpose::Floor => self.on_floor_written(key),

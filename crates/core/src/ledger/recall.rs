@@ -76,7 +76,8 @@ impl Ledger {
     ///
     /// If a client has several such claims, only one is recalled at first. The client then reads
     /// its limits and releases the others unprompted. Any that remain after a delay are recalled
-    /// individually.
+    /// individually. Clients do not check slot names, so a claim with an unusable name is recalled
+    /// immediately.
     pub(super) fn recall_claim(&mut self, uid: &Uid) {
         self.update_pooled(uid);
         let now = self.context.now.tick;
@@ -86,7 +87,12 @@ impl Ledger {
         let Some(reuse) = request.view().reuse() else {
             return;
         };
-        for key in request.held() {
+        let mut limits = request
+            .held()
+            .iter()
+            .filter_map(|key| self.context.limits.get(key));
+        let is_staggered = !limits.any(|limit| limit.has_unusable_names(uid));
+        for key in request.held().iter().filter(|_| is_staggered) {
             if let Some(at) = self
                 .context
                 .pooled

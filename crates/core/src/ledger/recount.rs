@@ -342,8 +342,7 @@ impl Ledger {
             };
             running = running.saturating_add(1);
             let limit = self.context.limits.get(key);
-            if !limit.is_some_and(|it| request.is_counted(it, new.lease.attempt, new.lease.amount))
-            {
+            if !limit.is_some_and(|it| request.is_counted_as(it, &new.lease)) {
                 uncounted.push((uid.clone(), new));
             }
         }

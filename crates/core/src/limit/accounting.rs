@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Limit;
+use super::name_usage::NameUsage;
 use super::values::NewLease;
 use crate::data::bounds::LEASES_MAX;
 use crate::data::{Amount, Lease, Name, Uid, Units};
@@ -42,6 +43,8 @@ pub(super) struct Usage {
     pub(super) draining: Units,
     /// Units held per namespace, excluding takes from a rate limit.
     pub(super) by_namespace: BTreeMap<Name, Units>,
+    /// The names in use, if this is a named limit.
+    pub(super) names: Option<Box<NameUsage>>,
 }
 
 impl Usage {
@@ -108,7 +111,10 @@ impl Limit {
         let queued = queued.filter(|(uid, _)| self.retained_amount(uid).is_none() && !is_sent(uid));
         let pending = sent.chain(queued);
         let pending = pending.map(|(_, add)| (&add.lease.namespace, add.lease.amount));
-        let mut usage = Usage::default();
+        let mut usage = Usage {
+            names: self.count_names(),
+            ..Usage::default()
+        };
         for (namespace, amount) in durable.chain(pending) {
             usage.add(namespace, amount);
         }
@@ -128,6 +134,9 @@ impl Limit {
         let counted = self.counts(&uid);
         if !counted {
             self.usage.add(&new.lease.namespace, new.lease.amount);
+            if let (Some(names), Some(_)) = (&mut self.usage.names, new.running_token) {
+                names.add(&new.lease);
+            }
         }
         self.adds.insert(uid, Box::new(new));
         if counted {
@@ -148,6 +157,9 @@ impl Limit {
             self.recompute_usage();
         } else {
             self.usage.remove(&new.lease.namespace, new.lease.amount);
+            if let (Some(names), Some(_)) = (&mut self.usage.names, new.running_token) {
+                names.remove(&new.lease);
+            }
         }
     }
 
@@ -182,6 +194,9 @@ impl Limit {
         let needs_recompute = was_queued || self.adds.contains_key(uid) || self.may_write(uid);
         if !needs_recompute {
             self.usage.remove(&lease.namespace, lease.amount);
+            if let Some(names) = &mut self.usage.names {
+                names.remove(&lease);
+            }
             if used {
                 let units = lease.amount.units();
                 self.usage.draining = self.usage.draining.saturating_add(units);
@@ -202,9 +217,11 @@ impl Limit {
     /// Queues shrinking a durable lease to `retained`. Returns `true` if a change was queued.
     ///
     /// Nothing is queued while another change to this lease is in flight. The holder is reconciled
-    /// again after that write.
+    /// again after that write. A lease with names never shrinks, because it is unknown which of
+    /// them the holder retains.
     pub(crate) fn shrink(&mut self, uid: &Uid, retained: Amount) -> bool {
-        let Some(lease) = self.held.get(uid).cloned() else {
+        let lease = self.held.get(uid).filter(|it| it.slot_names.is_none());
+        let Some(lease) = lease.cloned() else {
             return false;
         };
         let in_flight = self.in_flight.as_ref();

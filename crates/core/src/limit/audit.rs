@@ -1,11 +1,11 @@
 //! Consistency checks for one limit. They recompute usage from the status and share no code with
 //! `accounting.rs`.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Limit;
-use crate::data::{Amount, LOCK_UNITS, LimitKind, Name, Uid};
+use crate::data::{Amount, LOCK_UNITS, Lease, LimitKind, Name, Uid};
 
 fn size(amount: Amount) -> u128 {
     match amount {
@@ -26,6 +26,8 @@ impl Limit {
         self.audit_write(&mut violations);
         self.audit_index(&mut violations);
         self.audit_unconfirmed(&mut violations);
+        self.audit_name_usage(&mut violations);
+        self.audit_assigned_names(&mut violations);
         violations
     }
 
@@ -149,6 +151,81 @@ impl Limit {
                 1,
                 format!("{key} is granting {written} units with a capacity of {capacity}"),
             ));
+        }
+    }
+
+    /// Checks the totals for slot names, and that the queue is offered no more slots than there are
+    /// free names.
+    fn audit_name_usage(&self, violations: &mut Vec<Violation>) {
+        let key = &self.key;
+        if self.usage.names != self.count_names() {
+            violations.push((0, format!("{key} has stale name counts: {:?}", self.usage)));
+        }
+        let (Some(names), Some(status)) = (self.names(), self.status()) else {
+            return;
+        };
+        let is_released = |uid: &Uid| {
+            let sent = self.in_flight.as_ref().and_then(|it| it.removes.get(uid));
+            let release = self.removes.get(uid).or(sent);
+            release.is_some_and(|release| release.retained.is_none())
+        };
+        let mut holders: Vec<&Lease> = status.entries().collect();
+        holders.retain(|lease| !is_released(&lease.uid));
+        let listed: BTreeSet<&Uid> = holders.iter().map(|lease| &lease.uid).collect();
+        let mut granting: BTreeMap<&Uid, u128> = BTreeMap::new();
+        let sent = self.in_flight.iter().flat_map(|in_flight| &in_flight.adds);
+        for (uid, new) in sent.chain(&self.adds) {
+            if new.running_token.is_some() {
+                holders.push(&new.lease);
+            } else if !listed.contains(uid) {
+                granting.entry(uid).or_insert(size(new.lease.amount));
+            }
+        }
+        let used: BTreeSet<&Name> = holders.iter().flat_map(|lease| lease.names()).collect();
+        let is_free = |name: &&Name| !used.contains(name) && !names.paused().contains_key(*name);
+        let free = names.in_service(self.capacity()).iter().filter(is_free);
+        let free = free.map(|_| 1).sum::<u128>();
+        let free = free.saturating_sub(granting.values().sum());
+        let taken = self.usage.units.saturating_add(self.blocked_by_names());
+        let offered = self.capacity().saturating_sub(taken);
+        let has_unnamed = holders.iter().any(|lease| !lease.is_named());
+        let is_blocked = self.usage.names.as_ref().is_some_and(|it| it.has_unnamed());
+        if has_unnamed != is_blocked || !is_blocked && u128::from(offered) > free {
+            let message = format!("{key} has {free} free names, but {:?}", self.usage);
+            violations.push((0, message));
+        }
+    }
+
+    /// Checks that an in-flight write gives each granted slot a name that is in service, is not
+    /// paused, and is in no other entry.
+    fn audit_assigned_names(&self, violations: &mut Vec<Violation>) {
+        let (Some(cached), Some(in_flight), Some(names)) =
+            (&self.cached, &self.in_flight, self.names())
+        else {
+            return;
+        };
+        if in_flight.base != cached.version {
+            return;
+        }
+        let written = &in_flight.write.status;
+        let mut counts: BTreeMap<&Name, usize> = BTreeMap::new();
+        for name in written.entries().flat_map(Lease::names) {
+            let count = counts.entry(name).or_default();
+            *count = count.saturating_add(1);
+        }
+        let is_valid = |name: &Name| {
+            counts.get(name) == Some(&1)
+                && names.is_in_service(name, self.capacity())
+                && !names.paused().contains_key(name)
+        };
+        let all_named = written.entries().all(Lease::is_named);
+        for lease in written.entries() {
+            let new = in_flight.adds.get(&lease.uid);
+            let is_grant = new.is_some_and(|new| new.running_token.is_none());
+            if is_grant && !(all_named && lease.names().iter().all(is_valid)) {
+                let (key, uid, names) = (&self.key, &lease.uid, lease.names());
+                violations.push((11, format!("{key} is granting {names:?} to {uid}")));
+            }
         }
     }
 

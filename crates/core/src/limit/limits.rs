@@ -126,6 +126,29 @@ impl Limits {
         self.0.iter().filter(move |(key, _)| is_worker(key))
     }
 
+    /// Tells a worker limit whether its family has slot names.
+    pub(crate) fn inherit_family_names(&mut self, worker: &LimitKey) {
+        let family = worker.parent().and_then(|(family, _)| self.get(&family));
+        let has_names = family.is_some_and(Limit::is_named_family);
+        if let Some(limit) = self.get_mut(worker) {
+            limit.set_family_has_names(has_names);
+        }
+    }
+
+    /// Tells all worker limits of `family` whether it has slot names. Returns those for which that
+    /// changed.
+    pub(crate) fn propagate_family_names(&mut self, family: &LimitKey) -> Vec<LimitKey> {
+        let has_names = self.get(family).is_some_and(Limit::is_named_family);
+        // Every worker key starts with the family's name and the separator, and `~` sorts after all
+        // characters of a key.
+        let range = family.child(&"".into())..family.child(&"~".into());
+        let changed = self.0.range_mut(range).filter_map(|(key, limit)| {
+            let is_worker = key.parent().is_some_and(|(parent, _)| parent == *family);
+            (is_worker && limit.set_family_has_names(has_names)).then(|| key.clone())
+        });
+        changed.collect()
+    }
+
     /// Returns the reason why a worker limit that a request needs does not exist.
     pub(crate) fn missing_worker_cause(
         &self,

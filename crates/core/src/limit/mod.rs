@@ -14,6 +14,8 @@
 //! | `live_read.rs` | when a live read is needed |
 //! | `observe.rs` | applying a new version |
 //! | `rate.rs` | refilling the slots of a rate limit |
+//! | `names.rs` | which slot names are free, and assigning them |
+//! | `name_usage.rs` | usage totals of slot names |
 //! | `share.rs` | per-namespace bounds |
 //! | `quarantine.rs` | why a limit has stopped granting |
 //! | `worker.rs` | creating, updating and deleting worker limits |
@@ -35,6 +37,8 @@ mod accounting;
 mod audit;
 mod limits;
 mod live_read;
+mod name_usage;
+mod names;
 mod observe;
 mod quarantine;
 mod rate;
@@ -55,7 +59,6 @@ pub(crate) use values::{
     Applied, ChildAction, ConfirmedState, DesiredWorker, LimitDelta, NewLease, NextWrite,
     ReadResult, RecountPhase, Tombstone, WriteContext, WriteFollowUp, WritePurpose,
 };
-pub(crate) use worker::worker_spec;
 
 use accounting::{PendingRelease, Usage};
 use live_read::LiveRead;
@@ -124,6 +127,8 @@ pub(crate) struct Limit {
     worker: WorkerState,
     /// The reason an operator gave for quarantining this limit's family.
     family_quarantine: Option<Arc<str>>,
+    /// Whether this is a worker limit whose family has or had slot names.
+    family_has_names: bool,
     /// For a family, the workers whose limits are needed.
     workers_wanted: BTreeSet<Name>,
     /// Requests to reconcile when this limit changes.
@@ -167,6 +172,7 @@ impl Limit {
             last_conditions: None,
             worker: WorkerState::default(),
             family_quarantine: None,
+            family_has_names: false,
             workers_wanted: BTreeSet::new(),
             named_by: BTreeSet::new(),
             settling: BTreeMap::new(),
@@ -260,6 +266,7 @@ impl Limit {
             && self.is_counted()
             && self.quarantine().is_none()
             && !self.is_deleting()
+            && !self.lacks_names()
     }
 
     /// Returns `true` if an operator has released this holder, because it has terminated or its
@@ -313,10 +320,11 @@ impl Limit {
         self.capacity().saturating_sub(outside)
     }
 
-    /// Returns the units that are free now: not held, about to be held, used outside Sluice or
-    /// waiting to be refilled.
+    /// Returns the units that are free now: not held, about to be held, used outside Sluice,
+    /// waiting to be refilled or paused.
     pub(crate) fn free(&self, now: Tick) -> Units {
         let usage = self.usage.units.saturating_add(self.unrefilled(now));
+        let usage = usage.saturating_add(self.blocked_by_names());
         self.usable_capacity().saturating_sub(usage)
     }
 
@@ -339,6 +347,7 @@ impl Limit {
         });
         self.mode() != Some(Mode::Active)
             || is_outdated
+            || self.has_unusable_names(uid)
             || self.is_deleting()
             || self.quarantine().is_some()
     }

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Limit, LimitDelta, RecountPhase, Tombstone};
-use crate::data::{Admits, Epoch, FamilySpec, LimitObject, LimitState, Name, Tick, Uid, Units};
+use crate::data::{
+    Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Name, Tick, Uid, Units,
+};
 
 impl Limit {
     /// Returns `true` if `object` is newer than the cached version.
@@ -37,6 +39,9 @@ impl Limit {
             || cached.and_then(family_of) != family_of(&object)
             || cached.and_then(owner_of) != owner_of(&object)
             || cached.and_then(admits_of) != admits_of(&object);
+        // Claims must be resolved again, because a named limit grants only one copy.
+        delta.is_reshaped |= self.void_unnamed_grants(&object);
+        let was_named_family = self.is_named_family();
         if !is_same {
             self.reset_incarnation(&mut delta);
             self.unwatched_since = Some(now);
@@ -62,6 +67,7 @@ impl Limit {
         self.validate_epoch(horizon);
         self.worker.is_absent = false;
         self.recompute_usage();
+        delta.family_names = self.is_named_family() != was_named_family;
         delta.quarantine = self.quarantine().is_some() != was_quarantined;
         delta.affects_all = is_touched || delta.is_reshaped || recounted || delta.quarantine;
         delta
@@ -124,8 +130,11 @@ impl Limit {
                 .or_insert_with(|| Arc::new(lease.clone()));
         }
         let old = std::mem::replace(&mut self.held, held);
-        self.adds
-            .retain(|uid, lease| !lease.is_unconfirmed || !self.held.contains_key(uid));
+        // A lease makes a tentative one redundant, unless the holder may be using other names.
+        self.adds.retain(|uid, new| {
+            let differs = |held: &Arc<Lease>| held.slot_names != new.lease.slot_names;
+            !new.is_unconfirmed || self.held.get(uid).is_none_or(differs)
+        });
         self.removes
             .retain(|uid, release| self.held.get(uid) == Some(&release.lease));
         for (uid, previous) in old {
@@ -159,6 +168,7 @@ impl Limit {
         self.conflict_base = None;
         self.recount = RecountPhase::Needed;
         self.open_wanted = false;
+        self.family_has_names = false;
         self.rejections = 0;
         self.last_rejection = None;
         self.worker.idle_since = None;
@@ -170,6 +180,7 @@ impl Limit {
             is_replaced: true,
             is_reshaped: true,
             affects_all: true,
+            family_names: self.is_named_family(),
             ..LimitDelta::default()
         };
         self.reset_incarnation(&mut delta);

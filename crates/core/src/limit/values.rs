@@ -7,6 +7,7 @@ use crate::data::{
     Attempt, ChildWrite, Epoch, Lease, LimitObject, LimitSpec, Micros, Name, Now, ReusePurpose,
     StatusWrite, Tick, Token, Uid,
 };
+use crate::messages::NameConflict;
 
 /// The desired state of a worker limit, derived from its family.
 #[derive(Debug)]
@@ -142,13 +143,15 @@ pub(crate) enum WriteFollowUp {
 /// A status write that was applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Applied {
-    /// Holders whose leases were added, changed or removed.
+    /// Holders to reconcile, such as those whose leases were added, changed or removed.
     pub(crate) holders: Vec<Uid>,
     pub(crate) purpose: WritePurpose,
     /// Whether pods may now be let through uncounted.
     pub(crate) opened: bool,
     /// Whether the status is up to date, so the limit needs no reconcile before the next event.
     pub(crate) settled: bool,
+    /// Names that a holder adopted by this write shares with another holder.
+    pub(crate) conflicts: Vec<NameConflict>,
 }
 
 /// The effects of a new version of a limit on requests and other limits.
@@ -170,6 +173,8 @@ pub(crate) struct LimitDelta {
     pub(crate) quarantine: bool,
     /// Whether an operator's quarantine changed. The change also applies to the worker limits.
     pub(crate) manual_quarantine: bool,
+    /// Whether the limit became or ceased to be a named family, which affects its worker limits.
+    pub(crate) family_names: bool,
     /// Whether every request that names or holds the limit is affected.
     pub(crate) affects_all: bool,
 }

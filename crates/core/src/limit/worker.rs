@@ -6,10 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use super::names::constrain_worker_spec;
 use super::{ChildAction, DesiredWorker, Limit, StaleReason};
-use crate::data::{
-    ChildOutcome, ChildWrite, FamilyRef, LimitSpec, Name, Owner, Span, Tick, Uid, Units, Version,
-};
+use crate::data::{ChildOutcome, ChildWrite, FamilyRef, Name, Owner, Span, Tick, Uid, Version};
 
 /// Additional state of a worker limit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -124,6 +123,7 @@ impl Limit {
                 if let Some(own) = own.filter(|_| !is_newer) {
                     spec.capacity = own;
                 }
+                constrain_worker_spec(&mut spec, cached.spec.read());
                 let is_recorded = spec.capacity == family.units || owner.units.is_some();
                 let is_same = is_current && is_recorded && cached.spec.read() == Some(&spec);
                 if cached.deleting || is_same {
@@ -234,22 +234,9 @@ impl Limit {
     }
 }
 
-/// Returns the spec of a worker limit: the family's spec with the worker's slots and without the
-/// family section.
-pub(crate) fn worker_spec(family: &LimitSpec, worker: &Name) -> LimitSpec {
-    let overrides = family.family.as_ref().map(|spec| &spec.overrides);
-    let slots = overrides.and_then(|overrides| overrides.get(worker));
-    LimitSpec {
-        capacity: slots.map_or(family.capacity, |slots| Units::from(*slots)),
-        family: None,
-        ..family.clone()
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::data::FamilySpec;
+    use crate::data::{FamilySpec, Span};
     use crate::testing::limit_spec;
 
     #[test]
@@ -261,8 +248,8 @@ mod tests {
             workers_max: 10,
             idle: Span::seconds(1),
         });
-        assert_eq!(worker_spec(&family, &"big".into()).capacity, 9);
-        assert_eq!(worker_spec(&family, &"small".into()).capacity, 4);
-        assert!(worker_spec(&family, &"small".into()).family.is_none());
+        assert_eq!(family.for_worker(&"big".into()).capacity, 9);
+        assert_eq!(family.for_worker(&"small".into()).capacity, 4);
+        assert!(family.for_worker(&"small".into()).family.is_none());
     }
 }

@@ -11,13 +11,14 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use super::accounting::PendingRelease;
+use super::names::move_conflicts_to_adopted;
 use super::tokens::TokenAllocator;
 use super::write_urgency::WriteUrgency;
 use super::{Limit, NewLease, NextWrite, WriteContext, WritePurpose};
 use crate::data::bounds::{CONFLICTS_BEFORE_TESTED_WRITE, LEASES_MAX};
 use crate::data::{
-    Batch, Guard, Lease, LimitState, Micros, Mode, ReusePurpose, StatusWrite, Tick, Token, Uid,
-    Units, Version, sum,
+    Batch, Guard, Lease, LimitState, Micros, Mode, NAMES_SCHEMA, ReusePurpose, StatusWrite, Tick,
+    Token, Uid, Units, Version, sum,
 };
 use crate::messages::{ConditionInputs, describe};
 
@@ -92,6 +93,9 @@ impl Limit {
         if let Some(workers) = &context.workers {
             next.workers.clone_from(workers);
         }
+        if self.is_named() {
+            next.schema = NAMES_SCHEMA;
+        }
         self.add_settling(context, &mut next, &mut result);
         self.describe(context, &mut next);
         for uid in &draft.dropped {
@@ -116,19 +120,7 @@ impl Limit {
         next.leader = Some(context.process.clone());
         next.previous_batch = base_batch.clone();
         next.batch = Some(batch.clone());
-        if self.conflict_base.take() == Some((generation, base_batch.clone())) {
-            self.spurious_conflicts = self.spurious_conflicts.saturating_add(1);
-        } else {
-            self.spurious_conflicts = 0;
-        }
-        let guard = if self.spurious_conflicts >= CONFLICTS_BEFORE_TESTED_WRITE {
-            Guard::Tested {
-                generation,
-                batch: base_batch,
-            }
-        } else {
-            Guard::Version(version)
-        };
+        let guard = self.next_guard(version, generation, base_batch);
         self.last_computed = Some((batch.clone(), context.now.tick));
         self.paced_write_at = None;
         let write = StatusWrite {
@@ -149,6 +141,20 @@ impl Limit {
             in_doubt: false,
         });
         result
+    }
+
+    /// Returns the precondition for a write that is based on this version, generation and batch.
+    fn next_guard(&mut self, version: Version, generation: i64, batch: Option<Batch>) -> Guard {
+        if self.conflict_base.take() == Some((generation, batch.clone())) {
+            self.spurious_conflicts = self.spurious_conflicts.saturating_add(1);
+        } else {
+            self.spurious_conflicts = 0;
+        }
+        if self.spurious_conflicts >= CONFLICTS_BEFORE_TESTED_WRITE {
+            Guard::Tested { generation, batch }
+        } else {
+            Guard::Version(version)
+        }
     }
 
     fn add_releases(
@@ -179,7 +185,7 @@ impl Limit {
     }
 
     /// Adds holders that are already running, even if they exceed the capacity: to `leases` if they
-    /// all fit, and otherwise to `adopted`.
+    /// all fit, and otherwise to `adopted`. A holder whose name is taken always goes to `adopted`.
     fn add_adoptions(
         &self,
         context: &WriteContext<'_>,
@@ -210,6 +216,7 @@ impl Limit {
             adopted.push(lease(new, token, context));
             draft.adds.insert(uid.clone());
         }
+        let first_added = next.leases.len();
         // All or none go to `leases`, which must not grow beyond the capacity.
         let more = sum(adopted.iter().map(|lease| lease.amount.units()));
         let fits = next.units().saturating_add(more) <= self.usable_capacity();
@@ -242,6 +249,7 @@ impl Limit {
         } else if floor > next.last_token && next.units() <= self.usable_capacity() {
             next.last_token = floor;
         }
+        move_conflicts_to_adopted(next, first_added);
     }
 
     fn add_grants(
@@ -250,7 +258,11 @@ impl Limit {
         next: &mut LimitState,
         draft: &mut WriteDraft,
     ) {
+        if self.adds.is_empty() {
+            return;
+        }
         let is_family = self.spec().is_none_or(|spec| spec.family.is_some());
+        let mut names = self.free_names(next);
         let grants = self.still_grants() && !is_family;
         let unrefilled = self.units_of(next.level);
         let mut used = next.units().saturating_add(unrefilled);
@@ -282,7 +294,8 @@ impl Limit {
             let (token, uses) = remaining.allocate(is_reused(new));
             let fits = after <= self.usable_capacity()
                 && next.leases.len() < LEASES_MAX
-                && token <= Token::MAX;
+                && token <= Token::MAX
+                && names.as_ref().is_none_or(|it| it.covers(new.lease.amount));
             let within_share = !self.exceeds_share_in(next, &new.lease.namespace, new.lease.amount);
             if grants && fits && within_share && !stays && !never_refills && !new.is_void {
                 used = after;
@@ -290,8 +303,10 @@ impl Limit {
                 let takes = new.reuse == Some(ReusePurpose::Rate);
                 let allotment_rate =
                     takes.then(|| self.available_allotment_rate(new.lease.amount.units(), next));
+                let slot_names = names.as_mut().map(|it| it.take(new.lease.amount, next));
                 next.leases.push(Lease {
                     uses,
+                    slot_names,
                     comes_back: allotment_rate.flatten(),
                     ..lease(new, token, context)
                 });
@@ -357,6 +372,7 @@ impl Limit {
             spec: self.spec(),
             external: self.outside().map_or(0, |outside| outside.units),
             consumed: self.units_of(next.level),
+            lacks_names: self.lacks_names(),
             quarantine: self.quarantine(),
             rejection: self.last_rejection.as_ref(),
             rejections: self.rejections,

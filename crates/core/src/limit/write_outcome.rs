@@ -13,10 +13,10 @@
 //! A missing response is a distinct outcome. The write may have been applied or may be applied
 //! later, so nothing can be inferred from it.
 
-use super::{Applied, Limit, StaleReason, WriteFollowUp, WritePurpose};
+use super::{Applied, Limit, StaleReason, WriteFollowUp, WritePurpose, names};
 use crate::data::backoff::{back_off, back_off_after_timeout};
 use crate::data::bounds::{BACKOFF_MIN, BATCH_CHANGES_MAX, UNKNOWN_RESENDS_MAX};
-use crate::data::{Batch, LimitObject, Tick, WriteOutcome};
+use crate::data::{Batch, LimitObject, Tick, Uid, WriteOutcome};
 
 impl Limit {
     /// Handles the outcome of the status write for `batch`.
@@ -73,7 +73,19 @@ impl Limit {
     /// Completes the in-flight write, which the server applied. `object` is the response.
     pub(crate) fn on_write_applied(&mut self, object: &LimitObject, now: Tick) -> Option<Applied> {
         let in_flight = self.in_flight.take()?;
-        let settled = self.is_confirmed_by(&in_flight, object);
+        let is_adopted = |uid: &Uid| {
+            let new = in_flight.adds.get(uid);
+            new.is_some_and(|new| new.running_token.is_some())
+        };
+        // An adoption may free a name that its holder was listed with, or take the name of a pooled
+        // claim, so it affects the queue and the other holders.
+        let adopts_names = self.is_named() && in_flight.adds.keys().any(is_adopted);
+        let (mut holders, mut conflicts) = (Vec::new(), Vec::new());
+        if adopts_names {
+            holders.extend(self.holders().cloned());
+            conflicts = names::conflicts(&in_flight.write.status, is_adopted);
+        }
+        let settled = !adopts_names && self.is_confirmed_by(&in_flight, object);
         self.rejections = 0;
         self.last_rejection = None;
         self.spurious_conflicts = 0;
@@ -84,15 +96,14 @@ impl Limit {
         if !self.is_newer(object) {
             self.recompute_usage();
         }
+        holders.extend(in_flight.adds.into_keys());
+        holders.extend(in_flight.removes.into_keys());
         Some(Applied {
             purpose: in_flight.purpose,
             opened: in_flight.write.status.open,
             settled,
-            holders: in_flight
-                .adds
-                .into_keys()
-                .chain(in_flight.removes.into_keys())
-                .collect(),
+            holders,
+            conflicts,
         })
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Reason;
+use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
 use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{LimitKey, LimitKind, Name};
 
@@ -44,6 +45,8 @@ pub enum Cause {
     Forbidden(LimitKey),
     /// The limit requires proof that each pod has terminated, which a whole Job cannot provide.
     PodsOnly(LimitKey),
+    /// The limit has slot names, which a whole Job cannot pass to its pods.
+    NamedForPods(LimitKey),
     /// The limit is being deleted.
     Deleting(LimitKey),
     /// The limit is new, and its running holders are being counted.
@@ -115,7 +118,7 @@ impl Cause {
             Self::NamesMissing(_) => (Reason::NamesMissing, true),
             Self::NamespaceFull(_) => (Reason::NamespaceFull, false),
             Self::Forbidden(_) => (Reason::NamespaceNotAllowed, true),
-            Self::PodsOnly(_) => (Reason::PodsOnly, true),
+            Self::PodsOnly(_) | Self::NamedForPods(_) => (Reason::PodsOnly, true),
             Self::Deleting(_) => (Reason::LimitDeleting, false),
             Self::NotCounted(_) => (Reason::LimitNotCounted, false),
             Self::Quarantined(_) => (Reason::LimitQuarantined, true),
@@ -153,6 +156,7 @@ impl Cause {
             | Self::NamespaceFull(limit)
             | Self::Forbidden(limit)
             | Self::PodsOnly(limit)
+            | Self::NamedForPods(limit)
             | Self::Deleting(limit)
             | Self::NotCounted(limit)
             | Self::Quarantined(limit)
@@ -203,14 +207,17 @@ impl Cause {
                 "{limit} has no spec.decay, so its slots would never refill; add spec.decay, or use sluice.dev/slots"
             ),
             Self::Paused(limit) => format!("{limit} is paused"),
-            Self::NamesPaused(limit) => {
-                format!("requested more slots than {limit} has unpaused names")
-            }
-            Self::UnnamedHolders(limit) => format!("{limit} has holders without slot names"),
-            Self::NamesMissing(limit) => format!("{limit} has lost its spec.slotNames"),
-            Self::TooManyNames(limit) => {
-                format!("requested more than {REQUEST_NAMES_MAX} named slots, with {limit}")
-            }
+            Self::NamesPaused(limit) => format!(
+                "requested more slots than {limit} has unpaused names; resume a name, or request fewer"
+            ),
+            Self::UnnamedHolders(limit) => format!("{limit} {UNNAMED_HOLDERS}"),
+            Self::NamesMissing(limit) => format!("{limit} {NAMES_MISSING}"),
+            Self::TooManyNames(limit) => format!(
+                "requested more than {REQUEST_NAMES_MAX} named slots in total, including those of {limit}; request fewer"
+            ),
+            Self::NamedForPods(limit) => format!(
+                "{limit} has slot names, which a whole Job cannot pass to its pods; move the annotation to spec.template.metadata of the Job"
+            ),
             Self::NamespaceFull(limit) => format!(
                 "this namespace has reached its share of {limit}; see its spec.maxSlotsPerNamespace"
             ),

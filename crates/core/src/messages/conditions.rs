@@ -4,10 +4,13 @@
 //! omit numbers that change with every grant, so that a condition alone rarely causes a write.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::data::{Condition, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units};
+use super::named_slots::{NAMES_MISSING, UNNAMED_HOLDERS};
+use crate::data::{
+    Condition, Lease, LimitKey, LimitKind, LimitSpec, LimitState, Micros, Mode, Units,
+};
 
 /// The inputs to a limit's conditions, apart from its status.
 #[derive(Debug)]
@@ -21,6 +24,8 @@ pub(crate) struct ConditionInputs<'a> {
     pub(crate) external: Units,
     /// Units that were consumed and have not refilled yet.
     pub(crate) consumed: Units,
+    /// Whether the limit must assign slot names, but its spec has none.
+    pub(crate) lacks_names: bool,
     pub(crate) quarantine: Option<Quarantine>,
     /// The API server's message for the last rejected write.
     pub(crate) rejection: Option<&'a Arc<str>>,
@@ -104,7 +109,8 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         .spec
         .is_some_and(|spec| spec.mode != Mode::Disabled && spec.family.is_none());
     let taken = next.taken.unwrap_or_else(|| next.held());
-    let full = counts && taken.saturating_add(inputs.external) >= capacity;
+    let paused = inputs.spec.map_or(0, |spec| idle_paused_names(spec, next));
+    let full = counts && taken.saturating_add(inputs.external).saturating_add(paused) >= capacity;
     let (reason, message) = match (counts, full) {
         (true, true) if next.taken.is_some() => (
             "Full",
@@ -113,6 +119,10 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         (true, true) if inputs.external > 0 => (
             "Full",
             "all slots are held or used outside Sluice; further requests wait",
+        ),
+        (true, true) if paused > 0 => (
+            "Full",
+            "all slots are held or paused; further requests wait",
         ),
         (true, true) => ("Full", "all slots are held; further requests wait"),
         (true, false) => ("RoomLeft", "some slots are free"),
@@ -129,6 +139,17 @@ fn describe_capacity(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
         ("WithinCapacity", "usage is within capacity")
     };
     inputs.condition(next, OVER_COMMITTED, over, reason, message);
+}
+
+/// Returns the number of paused names that are in service and have no holder.
+fn idle_paused_names(spec: &LimitSpec, status: &LimitState) -> Units {
+    let mut idle: BTreeSet<_> = spec.paused_names().map(|(name, _)| name).collect();
+    if !idle.is_empty() {
+        for name in status.entries().flat_map(Lease::names) {
+            idle.remove(name);
+        }
+    }
+    Units::try_from(idle.len()).unwrap_or(Units::MAX)
 }
 
 fn describe_quarantined(inputs: &ConditionInputs<'_>, next: &mut LimitState) {
@@ -215,6 +236,13 @@ fn readiness<'a>(
             "the object is being deleted; nothing is granted".into(),
         );
     }
+    if inputs.lacks_names && spec.mode != Mode::Disabled {
+        return (
+            false,
+            "NamesMissing",
+            format!("this limit {NAMES_MISSING}").into(),
+        );
+    }
     if spec.family.is_some() {
         return (true, "Family", "each worker has its own limit".into());
     }
@@ -236,6 +264,11 @@ fn readiness<'a>(
             true,
             "Paused",
             "holders keep their slots; nothing new is granted".into(),
+        ),
+        Mode::Active if spec.names.is_some() && !next.entries().all(Lease::is_named) => (
+            false,
+            "UnnamedHolders",
+            format!("this limit {UNNAMED_HOLDERS}").into(),
         ),
         Mode::Active if next.held() > spec.capacity => (
             true,

@@ -3,7 +3,7 @@
 //! `ledger/event_recorder.rs` decides whether to emit an event, and formats the message only if it
 //! does.
 
-use super::{Cause, NO_PODS, Quarantine};
+use super::{Cause, NO_PODS, NameConflict, Quarantine};
 use crate::data::{HolderKind, LimitKey, Token};
 
 /// The content of an event.
@@ -36,6 +36,8 @@ pub(crate) enum EventMessage {
     FreedByOperator(String),
     /// A running pod has an implausibly high token.
     ImplausibleToken(LimitKey, Token),
+    /// An adopted holder has a slot name that another holder has too.
+    NameConflict(NameConflict),
     /// A limit was deleted while it had this many holders.
     GoneWhileHeld(usize),
     /// A restored backup reverted a limit to an older version.
@@ -74,6 +76,7 @@ impl EventMessage {
             Self::Freed(HolderKind::Pod | HolderKind::Job, _) => ("PresumedRelease", true),
             Self::FreedByOperator(_) => ("ForcedRelease", true),
             Self::ImplausibleToken(..) => ("TokenDisbelieved", true),
+            Self::NameConflict(_) => ("NameConflict", true),
             Self::GoneWhileHeld(_) => ("GoneWhileHeld", true),
             Self::BackupRestored => ("BackupRestored", true),
             Self::Quarantined(_) => ("Quarantined", true),
@@ -125,6 +128,7 @@ impl EventMessage {
                 "a running pod has token {} for {key}, which is implausibly high; the pod is counted, but its token is ignored",
                 token.0
             ),
+            Self::NameConflict(conflict) => conflict.to_string(),
             Self::GoneWhileHeld(holders) => {
                 let plural = if holders == 1 { "" } else { "s" };
                 format!(

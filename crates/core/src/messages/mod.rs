@@ -6,6 +6,7 @@
 mod cause;
 mod conditions;
 mod events;
+mod named_slots;
 mod reason;
 mod request_status;
 mod waiting;
@@ -15,6 +16,7 @@ pub(crate) use conditions::{
     ConditionInputs, Conditions, Quarantine, SATURATED, describe, describe_quarantine,
 };
 pub(crate) use events::EventMessage;
+pub(crate) use named_slots::{NameConflict, names_suffix};
 pub use reason::{Reason, RequestPhase};
 pub use request_status::{
     NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,

@@ -57,7 +57,7 @@ reasons! {
     NamespaceFull,
     /// The limit does not allow requests from this namespace.
     NamespaceNotAllowed,
-    /// The limit requires proof of termination, which a whole Job cannot provide.
+    /// The limit requires proof of termination or has slot names, so it cannot serve a whole Job.
     PodsOnly,
     /// The limit is being deleted.
     LimitDeleting,

@@ -38,6 +38,8 @@ pub(crate) struct WaitContext<'a> {
     pub(crate) status: Option<&'a LimitState>,
     /// Units that are held or being granted, including those not yet in the status.
     pub(crate) taken: Units,
+    /// Units that are not held, but unavailable because their names are paused.
+    pub(crate) paused: Units,
     /// The requested units.
     pub(crate) requested: Units,
     /// The requests ahead, or `None` if the request is not queued or the queue is only partly
@@ -176,6 +178,7 @@ fn summary_and_usage(cause: &Cause, context: &WaitContext<'_>) -> (String, Strin
         (LimitKind::Limit, None, exhausted) => {
             let outside = context.outside.filter(|(outside, _)| outside.units > 0);
             let used = held.saturating_add(outside.map_or(0, |(outside, _)| outside.units));
+            let used = used.saturating_add(context.paused);
             let summary = match exhausted {
                 Some(limit) if used >= context.capacity => format!("{limit} is full"),
                 Some(limit) => {
@@ -326,6 +329,7 @@ mod tests {
                 outside: None,
                 status: None,
                 taken: 0,
+                paused: 0,
                 requested: 1,
                 reserver: None,
                 ahead: ahead.map(|requests| Ahead {

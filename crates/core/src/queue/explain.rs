@@ -5,10 +5,12 @@
 
 use super::pass::effective_demand;
 use super::{Context, QueueState, Shape, ShapeId};
-use crate::data::{Amount, LimitKey, Mode, Name, Uid, is_misspelt};
+use crate::data::bounds::REQUEST_NAMES_MAX;
+use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};
 use crate::limit::Limit;
 use crate::messages::{
-    Cause, WaitContext, WaitMessage, explain, in_namespace, misspelt, other_kind, too_large,
+    Cause, WaitContext, WaitMessage, explain, in_namespace, misspelt, names_suffix, other_kind,
+    too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -23,8 +25,10 @@ impl Context {
     /// is a request that may already have leases from an earlier leader.
     pub(crate) fn obstacle(&self, shape: &Shape, resuming: Option<&Uid>) -> Option<Cause> {
         let mut first = None;
+        let mut names: Units = 0;
         for (key, amount) in &shape.demand {
-            let cause = match self.limits.existing(key) {
+            let limit = self.limits.existing(key);
+            let cause = match limit {
                 Some(limit) => self.limit_obstacle(shape, key, *amount, limit, resuming),
                 None => self.absence_obstacle(shape, key),
             };
@@ -33,6 +37,12 @@ impl Context {
                     return Some(cause);
                 }
                 first.get_or_insert(cause);
+            }
+            if limit.is_some_and(Limit::is_named) {
+                names = names.saturating_add(amount.units());
+                if names > REQUEST_NAMES_MAX {
+                    return Some(Cause::TooManyNames(key.clone()));
+                }
             }
         }
         first
@@ -78,7 +88,40 @@ impl Context {
         if amount.units() > spec.capacity {
             return Some(Cause::ExceedsLimit(key.clone()));
         }
-        (!limit.is_counted()).then(|| Cause::NotCounted(key.clone()))
+        match limit.names_obstacle(amount, has_lease) {
+            Some(Cause::NamesMissing(_)) => Some(self.missing_names_cause(key)),
+            Some(cause) => Some(cause),
+            None => (!limit.is_counted()).then(|| Cause::NotCounted(key.clone())),
+        }
+    }
+
+    /// Returns the cause for a limit that lacks its names. A worker limit receives them from its
+    /// family, so only the family can need attention.
+    fn missing_names_cause(&self, key: &LimitKey) -> Cause {
+        match self.family_of(key) {
+            Some((_, family)) if family.is_named() => Cause::ChildPending(key.clone()),
+            Some((family_key, family)) if family.has_lost_names() => {
+                Cause::NamesMissing(family_key)
+            }
+            Some(_) | None => Cause::NamesMissing(key.clone()),
+        }
+    }
+
+    /// Returns the family of a worker limit.
+    fn family_of(&self, key: &LimitKey) -> Option<(LimitKey, &Limit)> {
+        self.limits.get(key).filter(|it| it.is_worker_limit())?;
+        let (family, _) = self.limits.parent_family(key)?;
+        let limit = self.limits.get(&family)?;
+        Some((family, limit))
+    }
+
+    /// Returns the end of a waiting message, with the limit's paused and unused names.
+    fn names_suffix(&self, key: &LimitKey, limit: &Limit) -> String {
+        let Some(spec) = limit.spec().filter(|_| limit.is_named()) else {
+            return String::new();
+        };
+        let family = self.family_of(key).and_then(|(_, family)| family.spec());
+        names_suffix(spec, family.unwrap_or(spec))
     }
 
     /// Returns a cause if this shape requests a rate from a limit without decay. If a worker's
@@ -182,6 +225,8 @@ impl Context {
             Some(
                 Cause::ExceedsLimit(_)
                     | Cause::ExceedsShare(_)
+                    | Cause::TooManyNames(_)
+                    | Cause::NamesPaused(_)
                     | Cause::NoDecay(_)
                     | Cause::NotFound(_)
             )
@@ -237,7 +282,11 @@ impl Context {
         {
             return format!("{key} does not exist; {suggestion}").into();
         }
-        let (Cause::NoRoom(key) | Cause::Reserved(key) | Cause::ExceedsLimit(key)) = cause else {
+        let (Cause::NoRoom(key)
+        | Cause::Reserved(key)
+        | Cause::ExceedsLimit(key)
+        | Cause::NamesPaused(key)) = cause
+        else {
             return cause.sentence().into();
         };
         let Some(limit) = self.limits.get(key) else {
@@ -245,10 +294,14 @@ impl Context {
         };
         let shape = state.shape().and_then(|id| self.queues.shape(id));
         let requested = shape.and_then(|shape| shape.demand.get(key));
+        let suffix = self.names_suffix(key, limit);
+        if let Cause::NamesPaused(_) = cause {
+            return format!("{}{suffix}", cause.sentence()).into();
+        }
         if let Cause::ExceedsLimit(_) = cause {
             let text =
                 requested.map(|requested| too_large(key, requested.units(), limit.capacity()));
-            return text.unwrap_or_else(|| cause.sentence()).into();
+            return format!("{}{suffix}", text.unwrap_or_else(|| cause.sentence())).into();
         }
         let ahead = if let QueueState::Queued(id, rank) = state
             && knows_all
@@ -266,13 +319,16 @@ impl Context {
             outside: limit.outside().map(|outside| (outside, self.now.server)),
             status: limit.status(),
             taken: limit.taken(),
+            paused: limit.blocked_by_names(),
             requested: requested.map_or(0, |amount| amount.units()),
             ahead,
             reserver,
             own: is_fair.then(|| limit.taken_by(namespace)),
             namespace,
         };
-        explain(cause, &wait_context)
+        let mut message = explain(cause, &wait_context);
+        message.text.push_str(&suffix);
+        message
     }
 }
 

@@ -13,7 +13,9 @@
 use super::linger::Linger;
 use super::resolve::{resolve, worker_of};
 use super::{Action, Actions, Request};
-use crate::data::{Amount, Ask, Attempt, End, GrantedLease, Lease, LimitKey, Mode, Token};
+use crate::data::{
+    Amount, Ask, Attempt, End, GrantedLease, Lease, LimitKey, Mode, SlotNames, Token,
+};
 use crate::limit::{Limit, NewLease};
 use crate::queue::Context;
 
@@ -40,15 +42,18 @@ impl Request {
             let demand = resolve(&self.view, context).into_demand();
             let amount = *demand.get(key)?;
             let attempt = self.view.attempt.unwrap_or(Attempt::Number(0));
-            return self.lease_of(limit, amount, attempt, Token(0));
+            return self.lease_of(limit, amount, attempt, Token(0), None);
         };
         let mut leases = granted.leases.iter();
         if let Some(lease) = leases.clone().find(|lease| lease.limit == *key) {
-            return self.lease_of(limit, lease.amount, granted.attempt, lease.token);
+            let names = lease.slot_names.as_ref();
+            return self.lease_of(limit, lease.amount, granted.attempt, lease.token, names);
         }
-        // The holder never received a token from the limit that it was moved to.
+        // The holder never received a token from the limit that it was moved to, but it is still
+        // using its names.
         let moved = leases.find(|lease| self.moved_to(lease, context).as_ref() == Some(key))?;
-        self.lease_of(limit, moved.amount, granted.attempt, Token(0))
+        let names = moved.slot_names.as_ref();
+        self.lease_of(limit, moved.amount, granted.attempt, Token(0), names)
     }
 
     fn lease_of(
@@ -57,6 +62,7 @@ impl Request {
         amount: Amount,
         attempt: Attempt,
         token: Token,
+        names: Option<&SlotNames>,
     ) -> Option<NewLease> {
         // Slots consumed for a rate are not held.
         if amount.is_rate() {
@@ -69,6 +75,7 @@ impl Request {
                 .encode()
                 .filter(|_| self.is_claim() || self.view.finalizer),
             comes_back: self.view.reuse().and_then(|reuse| reuse.comes_back),
+            slot_names: limit.adoptable_names(names, amount).cloned(),
             ..self.new_lease(amount, attempt)
         };
         Some(NewLease {
@@ -126,7 +133,10 @@ impl Request {
             let has_tentative = limit.is_unconfirmed(self.uid());
             let queued =
                 limit.has_queued(self.uid()) && !has_tentative || limit.may_write(self.uid());
-            let counted = self.is_counted(limit, new.lease.attempt, new.lease.amount);
+            let counted = self.is_counted_as(limit, &new.lease);
+            if counted && limit.is_named() {
+                self.cancel_tentative(&key, limit, actions);
+            }
             if !limit.is_counted() || !active || queued || counted {
                 continue;
             }
@@ -178,10 +188,25 @@ impl Request {
         }
     }
 
+    /// Returns `true` if the limit has a lease that matches `expected`, from
+    /// [`Self::running_lease`].
+    pub(crate) fn is_counted_as(&self, limit: &Limit, expected: &Lease) -> bool {
+        let names = expected.slot_names.as_ref();
+        self.is_counted(limit, expected.attempt, expected.amount, names)
+    }
+
     /// Returns `true` if the limit has a lease that matches the holder's grant. A lease with
     /// another attempt must be rewritten, because a controller that has not observed the grant
-    /// could treat it as invalid.
-    pub(crate) fn is_counted(&self, limit: &Limit, attempt: Attempt, amount: Amount) -> bool {
+    /// could treat it as invalid. So must a lease with other names, because the holder acts on its
+    /// grant record.
+    fn is_counted(
+        &self,
+        limit: &Limit,
+        attempt: Attempt,
+        amount: Amount,
+        names: Option<&SlotNames>,
+    ) -> bool {
+        let compares_names = limit.is_named() && self.view.granted.is_some();
         let lease = limit.lease(self.uid());
         // A pooled claim may retain less than its lease (`copies.rs`).
         let may_retain_less = self.view.reuse().is_some();
@@ -191,6 +216,7 @@ impl Request {
         lease.is_some_and(|lease| {
             lease.attempt == attempt
                 && covers(lease.amount)
+                && (!compares_names || lease.slot_names.as_ref() == names)
                 && (preserves_proof || Linger::of(lease) != Linger::VanishesTerminated)
         })
     }
@@ -203,8 +229,13 @@ impl Request {
         };
         let is_durable = |lease: &GrantedLease| {
             let limit = context.limits.get(&lease.limit);
+            let is_counted = |limit: &Limit| {
+                let names = limit.adoptable_names(lease.slot_names.as_ref(), lease.amount);
+                self.is_counted(limit, granted.attempt, lease.amount, names)
+                    && !(limit.is_named() && limit.is_unconfirmed(self.uid()))
+            };
             self.referenced.contains(&lease.limit)
-                && limit.is_some_and(|it| self.is_counted(it, granted.attempt, lease.amount))
+                && limit.is_some_and(is_counted)
                 && self.moved_to(lease, context).is_none()
         };
         let recorded = || granted.leases.iter().map(|lease| &lease.limit);

@@ -48,8 +48,10 @@ impl Request {
                 let status = object.status.read().into_iter();
                 let leases = status.flat_map(|status| status.leases.iter().chain(&status.adopted));
                 let attempt = self.plan().map(|plan| plan.attempt);
+                let is_named = object.spec.read().is_some_and(|spec| spec.names.is_some());
                 leases
                     .filter(|lease| lease.uid == self.view.uid)
+                    .filter(|lease| !is_named || lease.slot_names.is_some())
                     .any(|lease| Some(lease.attempt) == attempt && lease.amount == *amount)
             }
             (PlanEntry::Absent { .. }, Some(_))

@@ -101,6 +101,7 @@ impl Request {
         if let Cause::NotFound(key)
         | Cause::ExceedsLimit(key)
         | Cause::ExceedsShare(key)
+        | Cause::TooManyNames(key)
         | Cause::NoDecay(key)
         | Cause::Forbidden(key) = &cause
             && !self.claim.confirmed.contains(key)
@@ -148,7 +149,10 @@ impl Request {
             // A limit may be scaled to 0 temporarily, so wait for it.
             context.limits.get(key).is_some_and(|it| it.capacity() > 0)
         } else {
-            matches!(cause, Cause::NotFound(_) | Cause::ExceedsShare(_))
+            matches!(
+                cause,
+                Cause::NotFound(_) | Cause::ExceedsShare(_) | Cause::TooManyNames(_)
+            )
         };
         denies.then_some(cause)
     }

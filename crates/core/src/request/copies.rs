@@ -4,12 +4,13 @@
 //! The client states how many copies it could use. The claim requests as many as fit into the free
 //! slots when it arrives. If requests ahead of it take those slots, it falls back to a single copy,
 //! so that it does not block others. The client may later reduce its copies; leases shrink
-//! accordingly, and never grow.
+//! accordingly, and never grow. A claim on a named limit has one copy, so that its names are fixed.
 //!
 //! Tested in `ledger/tests/copies.rs` and the simulation.
 
 use super::{Action, Actions, Request};
 use crate::data::{GrantedLease, Units};
+use crate::limit::Limit;
 use crate::queue::{Context, Shape};
 
 impl Request {
@@ -18,6 +19,14 @@ impl Request {
         let max_copies = self.view.reuse().map_or(1, |reuse| reuse.copies);
         if max_copies <= 1 {
             return 1;
+        }
+        let mut limits = single
+            .demand
+            .keys()
+            .filter_map(|key| context.limits.get(key));
+        if limits.any(Limit::is_named) {
+            // This replaces an earlier decision if the names were added since.
+            return *self.claim.copies.insert(1);
         }
         let free = || {
             let now = context.now.tick;

@@ -129,6 +129,7 @@ impl Request {
                 was_granted
                     && Some(lease.attempt) == self.view.attempt
                     && shape.demand.get(key) == Some(&lease.amount)
+                    && limit.has_exclusive_names(lease)
                     && lease.linger == Linger::for_grant(terms, lease.amount, limit).encode()
             })
         });
@@ -318,14 +319,14 @@ impl Request {
                 // rate.
                 continue;
             }
+            let lease = limit.and_then(|limit| limit.lease(self.uid()));
             leases.push(GrantedLease {
                 limit: key.clone(),
                 limit_uid,
                 amount,
                 token,
-                slot_names: None,
+                slot_names: lease.and_then(|lease| lease.slot_names.clone()),
             });
-            let lease = limit.and_then(|limit| limit.lease(self.uid()));
             let is_flagged =
                 lease.is_some_and(|lease| Linger::of(lease) == Linger::VanishesTerminated);
             let policy = limit.and_then(Limit::spec).map(|spec| spec.release);

@@ -11,9 +11,7 @@ use super::live_read::LiveRead;
 use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
 use crate::data::bounds::{JOB_PODS_CHECK_EVERY, JOB_PODS_PATIENCE};
-use crate::data::{
-    Amount, Effect, LimitKey, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick,
-};
+use crate::data::{Effect, PatchOutcome, PodPhase, ReleasePolicy, RequestView, Tick};
 use crate::messages::{Cause, EventMessage};
 use crate::queue::Context;
 
@@ -77,18 +75,22 @@ impl Request {
         self.presence.on_pods_listed(running);
     }
 
-    /// Returns a cause if one of the Job's limits requires proof of termination. A whole Job cannot
-    /// provide that, because its conditions also count pods on lost nodes as terminated.
-    pub(super) fn lacks_proof(&self, context: &Context) -> Option<Cause> {
+    /// Returns a cause if one of the Job's limits serves only single pods. A whole Job cannot
+    /// provide proof of termination, because its conditions also count pods on lost nodes as
+    /// terminated. It cannot receive slot names either, because its pods have no grant record.
+    pub(super) fn pods_only_cause(&self, context: &Context) -> Option<Cause> {
         let id = self.queue_state.shape().filter(|_| self.is_job())?;
         let mut demand = context.queues.shape(id)?.demand.iter();
-        let requires_proof = |(key, amount): &(&LimitKey, &Amount)| {
+        demand.find_map(|(key, amount)| {
             let limit = context.limits.existing(key).filter(|it| !it.is_disabled());
-            let policy = limit.and_then(|limit| limit.spec()).map(|it| it.release);
-            policy == Some(ReleasePolicy::Confirmed) && !amount.is_rate()
-        };
-        let (key, _) = demand.find(requires_proof)?;
-        Some(Cause::PodsOnly(key.clone()))
+            let spec = limit?.spec().filter(|_| !amount.is_rate())?;
+            if spec.release == ReleasePolicy::Confirmed {
+                return Some(Cause::PodsOnly(key.clone()));
+            }
+            spec.names
+                .is_some()
+                .then(|| Cause::NamedForPods(key.clone()))
+        })
     }
 
     /// Emits an event if a user or another controller suspends the Job while it holds slots,

@@ -70,7 +70,9 @@ impl Plan {
                         .object()
                         .is_some_and(|object| object.uid == *limit_uid)
                         && lease.is_some_and(|lease| {
-                            lease.token == *token && lease.attempt == self.attempt
+                            lease.token == *token
+                                && lease.attempt == self.attempt
+                                && limit.has_exclusive_names(lease)
                         })
                 }
                 PlanEntry::Lease { durable: None, .. } => {

@@ -173,7 +173,7 @@ impl Request {
         if self.view.gates.others {
             return Some(Cause::ForeignGate);
         }
-        self.lacks_proof(context)
+        self.pods_only_cause(context)
     }
 
     /// Polls a request that the watch does not cover, and restores its label.

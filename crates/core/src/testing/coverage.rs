@@ -22,6 +22,7 @@ pub(super) struct LogReader {
 #[derive(Default, Debug)]
 pub(super) struct Coverage {
     pub(super) open_gates: u64,
+    pub(super) named_grants: u64,
     pub(super) aborts: u64,
     pub(super) adoptions: u64,
     pub(super) conflicts: u64,
@@ -75,6 +76,9 @@ impl LogReader {
                 coverage.aborts += u64::from(before.attempt < now.attempt);
                 let is_granted = now.is_gate_open() && now.granted.is_some();
                 coverage.open_gates += u64::from(is_granted && !before.is_gate_open());
+                let mut leases = now.granted.iter().flat_map(|it| it.leases.iter());
+                let is_named = leases.any(|lease| lease.slot_names.is_some());
+                coverage.named_grants += u64::from(is_named && !before.is_gate_open());
                 let phase = |view: &RequestView| view.claim.as_ref().map(|claim| claim.phase);
                 let becomes = |it| u64::from(phase(before) != Some(it) && phase(now) == Some(it));
                 coverage.claims_granted += becomes(ClaimPhase::Granted);

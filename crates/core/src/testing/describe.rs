@@ -1,6 +1,6 @@
 //! Formats limits and locks for the log of a failed history.
 
-use super::super::{Decay, Lease, Level, LimitObject};
+use super::super::{Decay, Lease, Level, LimitObject, LimitSpec, NAMES_SCHEMA, Name, SlotNames};
 
 /// Formats one version of a limit or lock on a single line.
 pub fn limit_line(object: &LimitObject) -> String {
@@ -11,7 +11,7 @@ pub fn limit_line(object: &LimitObject) -> String {
         .map(|it| (&it.reason, it.since.0, it.generation))
         .collect();
     format!(
-        "{} {} v{} g{} {:?} of {}{}: leases [{}] adopted [{}] waiting {} fenced {} open {} epoch {} batch {} released {:?} set aside {} workers {:?} {conditions:?}",
+        "{} {} v{} g{} {:?} of {}{}{}: leases [{}] adopted [{}] waiting {} fenced {} open {} epoch {} batch {} released {:?} set aside {} workers {:?} {conditions:?}",
         object.key,
         object.uid,
         object.version.0,
@@ -19,6 +19,7 @@ pub fn limit_line(object: &LimitObject) -> String {
         spec.map(|spec| spec.mode),
         spec.map_or(0, |spec| spec.capacity),
         rate(spec.and_then(|spec| spec.decay), status.level),
+        named(spec, status.schema),
         names(&status.leases),
         names(&status.adopted),
         status.waiting,
@@ -37,10 +38,31 @@ pub fn names(leases: &[Lease]) -> String {
     let name = |lease: &Lease| {
         let (name, amount) = (&lease.name, lease.amount.units());
         let token = lease.token.0 % 1_000_000_000_000;
-        format!("{name}@{} {amount} t{token}", lease.attempt)
+        let slots = slot_names(lease.slot_names.as_ref());
+        format!("{name}@{} {amount} t{token}{slots}", lease.attempt)
     };
     let names: Vec<String> = leases.iter().map(name).collect();
     names.join(", ")
+}
+
+/// Formats the names of a lease's slots with a leading space, or returns an empty string.
+pub fn slot_names(names: Option<&SlotNames>) -> String {
+    names.map_or_else(String::new, |names| {
+        let names: Vec<&str> = names.iter().map(Name::as_str).collect();
+        format!(" [{}]", names.join(","))
+    })
+}
+
+/// Formats the slot names, the paused names and the format of a limit that has or had names.
+fn named(spec: Option<&LimitSpec>, schema: i64) -> String {
+    match spec.and_then(|spec| spec.names.as_ref()) {
+        Some(names) => {
+            let (list, paused) = (names.list(), names.paused().keys());
+            format!(" names {list:?} paused {paused:?} schema {schema}")
+        }
+        None if schema == NAMES_SCHEMA => format!(" schema {schema}"),
+        None => String::new(),
+    }
 }
 
 /// Formats the refill rate and the current level.

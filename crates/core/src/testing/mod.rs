@@ -10,6 +10,7 @@ pub(crate) mod claim_helpers;
 mod coverage;
 pub mod describe;
 pub(crate) mod helpers;
+mod name_actors;
 pub mod random;
 mod responses;
 pub mod rng;

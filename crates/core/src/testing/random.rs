@@ -10,6 +10,7 @@ use super::actors::{holders_act, kubelet_acts, operator_acts, sweep, user_acts};
 pub use super::coverage::Judge;
 use super::coverage::{Coverage, LogReader};
 use super::helpers::{edit, terminate};
+use super::name_actors::{act_on_names, create_named_limits, restore_named_limits};
 use super::rules::Rules;
 use super::seeded_bugs::SeededBug;
 use super::server::{entries, limit};
@@ -39,8 +40,14 @@ fn run(seed: u64, judge: Judge, bug: Option<SeededBug>) -> Result<Coverage, Stri
     if seed.is_multiple_of(4) {
         freeze_a_tenant(&mut world);
     }
-    let (mut pods, mut claims) = (0, 0);
+    if has_names(seed) {
+        create_named_limits(&mut world);
+    }
+    let (mut pods, mut claims, mut named) = (0, 0, 0);
     for step in 0..STEPS {
+        if has_names(seed) && step < STEPS * 3 / 4 && world.rng.one_in(25) {
+            act_on_names(&mut world, &mut named);
+        }
         if step < STEPS * 3 / 4 && world.rng.one_in(14) {
             user_acts(&mut world, &mut pods);
         }
@@ -72,6 +79,11 @@ fn run(seed: u64, judge: Judge, bug: Option<SeededBug>) -> Result<Coverage, Stri
         coverage.releases += stats.releases_confirmed + stats.releases_presumed;
     }
     Ok(coverage)
+}
+
+/// Returns `true` if the history of this seed uses named slots.
+fn has_names(seed: u64) -> bool {
+    seed % 5 < 2
 }
 
 /// Returns a family spec that selects a pod's worker by `label`.
@@ -133,6 +145,9 @@ fn heal(seed: u64, world: &mut World, reader: &mut LogReader) -> Result<(), Stri
         world.server.set_aside(&limit(name), false);
     }
     edit(world, "fam", |spec| spec.family = Some(family("worker")));
+    if has_names(seed) {
+        restore_named_limits(world);
+    }
     sweep(world);
     world.settle(30);
     assert_all_counted(seed, world);
@@ -285,6 +300,7 @@ pub fn random_histories_break_no_invariant_and_heal(judge: fn() -> Judge) {
         let coverage = run(seed, judge(), None).unwrap_or_else(|violation| panic!("{violation}"));
         for (what, count) in [
             ("open_gates", coverage.open_gates),
+            ("named grants", coverage.named_grants),
             ("aborts", coverage.aborts),
             ("adoptions", coverage.adoptions),
             ("conflicts", coverage.conflicts),

@@ -4,7 +4,7 @@
 //! The real rules are in `crates/api/src/rules.rs`. The simulation's contract tests compare the
 //! two.
 
-use super::super::{Lease, LimitObject, LimitState, Token, Uid};
+use super::super::{Lease, LimitObject, LimitState, NAMES_SCHEMA, Name, Token, Uid};
 
 /// The rules that the modelled server enforces.
 ///
@@ -34,6 +34,10 @@ pub enum Rule {
     BatchChain,
     /// The epoch decreases, or one epoch has two leaders.
     Epoch,
+    /// A slot name is in `leases` twice.
+    DuplicateName,
+    /// A named limit is written in a format that cannot store names.
+    Format,
 }
 
 impl Rule {
@@ -42,7 +46,10 @@ impl Rule {
     ///
     /// The other rules reject writes that were correct when they were computed.
     pub fn is_about_bugs(self) -> bool {
-        matches!(self, Self::Sum | Self::Token | Self::Distinct)
+        matches!(
+            self,
+            Self::Sum | Self::Token | Self::Distinct | Self::DuplicateName | Self::Format
+        )
     }
 }
 
@@ -79,6 +86,15 @@ pub fn broken(
     uids.sort();
     if uids.windows(2).any(|pair| pair.first() == pair.last()) {
         return Some(Rule::Distinct);
+    }
+    let is_named = object.spec.read().is_some_and(|spec| spec.names.is_some());
+    if is_named && new.batch != old.batch && new.schema < NAMES_SCHEMA {
+        return Some(Rule::Format);
+    }
+    let mut names: Vec<&Name> = new.leases.iter().flat_map(Lease::names).collect();
+    names.sort();
+    if new.schema >= NAMES_SCHEMA && names.windows(2).any(|pair| pair.first() == pair.last()) {
+        return Some(Rule::DuplicateName);
     }
     let two_leaders = new.epoch == old.epoch && old.leader.is_some() && new.leader != old.leader;
     if rules == Rules::All && (new.epoch < old.epoch || two_leaders) {

@@ -11,6 +11,7 @@ mod isolation;
 mod leadership;
 mod lists;
 mod loop_guard;
+mod named_slots;
 mod only_latest;
 mod prefect_parity;
 mod reuse;

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::super::super::*;
+use super::super::describe::slot_names;
 use super::super::server::Change;
 use super::ScenarioRunner;
 
@@ -65,8 +66,11 @@ impl ScenarioRunner {
             if !known {
                 let token = self.token(lease.token);
                 parts.push(format!(
-                    "+{} {:?} {token} attempt {}",
-                    lease.name, lease.amount, lease.attempt
+                    "+{} {:?} {token}{} attempt {}",
+                    lease.name,
+                    lease.amount,
+                    slot_names(lease.slot_names.as_ref()),
+                    lease.attempt
                 ));
             }
         }
@@ -173,7 +177,10 @@ impl ScenarioRunner {
     /// Formats the leases in a request's grant record.
     fn leases(&mut self, view: &RequestView) -> String {
         let leases = view.granted.iter().flat_map(|it| it.leases.iter());
-        let leases = leases.map(|it| format!("{} {}", it.limit.text(), self.token(it.token)));
+        let leases = leases.map(|it| {
+            let (token, names) = (self.token(it.token), slot_names(it.slot_names.as_ref()));
+            format!("{} {token}{names}", it.limit.text())
+        });
         leases.collect::<Vec<_>>().join(", ")
     }
 
