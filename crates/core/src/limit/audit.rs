@@ -1,5 +1,5 @@
-//! Consistency checks for one limit. They recompute usage from the status and share no code with
-//! `accounting.rs`.
+//! Consistency checks for one limit. They recompute usage and free names from the status,
+//! independently of `accounting.rs` and `names.rs`.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

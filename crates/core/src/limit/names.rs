@@ -149,7 +149,8 @@ impl Limit {
     }
 
     /// Voids all queued and in-flight grants if `object` adds names to this limit. They were
-    /// planned without the rules for named limits, such as one copy per claim.
+    /// planned without the rules for named limits, such as one copy per claim. Returns `true` if it
+    /// adds names.
     pub(super) fn void_unnamed_grants(&mut self, object: &LimitObject) -> bool {
         let adds_names = has_names(object) && !self.is_named();
         if adds_names {

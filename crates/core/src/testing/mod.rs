@@ -127,7 +127,7 @@ pub fn set_names(spec: &mut LimitSpec, names: &str) {
     spec.names = Some(Arc::new(names));
 }
 
-/// Pauses a key of `spec.pausedNames` with a reason, or resumes it. Does nothing to an unnamed limit.
+/// Pauses a key of `spec.pausedNames` with a reason, or resumes it. Ignores an unnamed limit.
 pub fn set_paused(spec: &mut LimitSpec, key: &str, reason: Option<&str>) {
     let Some(names) = &mut spec.names else { return };
     let mut paused = names.paused().clone();
