@@ -24,6 +24,23 @@ pub(in crate::cli) fn limit(name: &str, spec: Value, holders: &[(&str, u32)]) ->
     object("ConcurrencyLimit", name, spec, leases.collect())
 }
 
+/// Returns a fenced limit with slot names in namespace `team`. `holders` are (name, slot names)
+/// pairs.
+pub(in crate::cli) fn named_limit(
+    name: &str,
+    spec: Value,
+    holders: &[(&str, &[&str])],
+) -> DynamicObject {
+    let leases = holders.iter().zip(1..).map(|((holder, names), token)| {
+        let mut lease = lease(holder, token, "slots", json!(names.len()));
+        lease["slotNames"] = json!(names);
+        lease
+    });
+    let mut limit = object("ConcurrencyLimit", name, spec, leases.collect());
+    limit.data["status"]["schema"] = 3.into();
+    limit
+}
+
 /// Returns a fenced lock in namespace `team`. `holders` are (name, mode) pairs.
 pub(in crate::cli) fn lock(name: &str, spec: Value, holders: &[(&str, &str)]) -> DynamicObject {
     let leases = holders.iter();

@@ -81,9 +81,9 @@ enum Subcommands {
     Create(create::Arguments),
     /// Update a limit.
     Set(set::Arguments),
-    /// Stop granting slots; current holders keep theirs.
+    /// Stop granting slots, or one slot name; current holders keep theirs.
     Pause(pause::PauseArgs),
-    /// Resume granting slots after a pause.
+    /// Resume granting slots, or one slot name, after a pause.
     Resume(pause::ResumeArgs),
     /// Release your own claim, or force-release a holder that has terminated.
     Release(release::Arguments),

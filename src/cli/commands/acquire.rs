@@ -11,6 +11,7 @@ mod parent;
 mod programs;
 pub(in crate::cli) mod watcher;
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::commands::run::RunOptions;
 use crate::cli::commands::run::guardian::current_exe_command;
 use crate::cli::commands::run::ipc::messages;
+use crate::cli::commands::run::name_variables::NameVariables;
 use crate::cli::commands::run::processes::Process;
 use crate::cli::commands::run::progress::interrupted;
 use crate::cli::commands::run::request_args::{self, RequestArgs};
@@ -82,8 +84,9 @@ pub(in crate::cli) struct Arguments {
     /// Action to take on that process and its descendants if the slots are lost.
     #[arg(long, value_enum, default_value_t)]
     on_loss: OnLoss,
-    /// Print shell commands that export SLUICE_CLAIM, SLUICE_TOKENS and SLUICE_LOCK_TOKENS. On
-    /// failure, print a command that fails with the same exit code.
+    /// Print shell commands that export SLUICE_CLAIM, SLUICE_TOKENS, SLUICE_LOCK_TOKENS and, for
+    /// named limits, the same slot name variables as `sluice run`. On failure, print a command that
+    /// fails with the same exit code.
     #[arg(long, conflicts_with = "format")]
     export: bool,
     #[command(flatten)]
@@ -114,6 +117,9 @@ pub(in crate::cli) struct Acquired {
     tokens: String,
     /// Fencing tokens of locks.
     lock_tokens: String,
+    /// Slot names by key, such as `{"gpu:worker-1": ["2", "3"]}`. Only for named limits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    slot_names: BTreeMap<String, Vec<String>>,
     /// ID of the background process that renews the claim.
     keeper: u32,
 }
@@ -159,14 +165,18 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
     let mut signals = Signals::listen()?;
     let mut keeper = KeeperProcess::start()?;
     let quiet = arguments.options.quiet;
-    let acquired = match keeper.wait_for_grant(&mut signals, quiet).await {
-        Ok(acquired) => acquired,
+    let (acquired, variables) = match keeper.wait_for_grant(&mut signals, quiet).await {
+        Ok(granted) => granted,
         Err(error) => {
             keeper.cancel().await;
             return Err(error.unless_quiet(quiet));
         }
     };
-    print_acquired(&acquired, &arguments.output, arguments.export)?;
+    match arguments.output.format {
+        _ if arguments.export => output::print(&export_commands(&acquired, &variables))?,
+        Format::Table => output::print_line(&acquired.claim)?,
+        Format::Json | Format::Yaml => arguments.output.one(&acquired, String::new)?,
+    }
     keeper.detach()?;
     Ok(0)
 }
@@ -182,20 +192,21 @@ fn warn_if_unsignallable(arguments: &Arguments) {
     }
 }
 
-fn print_acquired(acquired: &Acquired, output: &Output, export: bool) -> Result<(), CliError> {
-    if export {
-        let line = |name: &str, value: &str| format!("export {name}='{value}'\n");
-        let text = [
-            line("SLUICE_CLAIM", &acquired.claim),
-            line("SLUICE_TOKENS", &acquired.tokens),
-            line("SLUICE_LOCK_TOKENS", &acquired.lock_tokens),
-        ];
-        return output::print(&text.concat());
-    }
-    if output.format == Format::Table {
-        return output::print_line(&acquired.claim);
-    }
-    output.one(acquired, String::new)
+/// Returns the shell commands that `--export` prints.
+fn export_commands(acquired: &Acquired, variables: &NameVariables) -> String {
+    let export =
+        |name: &str, value: &str| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
+    let mut lines = vec![
+        export("SLUICE_CLAIM", &acquired.claim),
+        export("SLUICE_TOKENS", &acquired.tokens),
+        export("SLUICE_LOCK_TOKENS", &acquired.lock_tokens),
+    ];
+    lines.extend(variables.iter().filter_map(|(name, value)| match value {
+        Some(value) => Some(export(name, value)),
+        // Only if it is set, so that scripts without named limits receive only `export` lines.
+        None => std::env::var_os(name).map(|_| format!("unset {name}\n")),
+    }));
+    lines.concat()
 }
 
 /// A handle to the keeper process.
@@ -240,7 +251,7 @@ impl KeeperProcess {
         &mut self,
         signals: &mut Signals,
         quiet: bool,
-    ) -> Result<Acquired, CliError> {
+    ) -> Result<(Acquired, NameVariables), CliError> {
         loop {
             let line = tokio::select! {
                 line = self.receiver.recv() => line,
@@ -250,7 +261,9 @@ impl KeeperProcess {
                 Some(KeeperMessage::Waiting(_)) if quiet => {}
                 Some(KeeperMessage::Waiting(reason)) => output::print_stderr(reason),
                 Some(KeeperMessage::Warning(warning)) => warnings::print(&warning),
-                Some(KeeperMessage::Granted(acquired)) => return Ok(acquired),
+                Some(KeeperMessage::Granted(acquired, variables)) => {
+                    return Ok((acquired, variables));
+                }
                 Some(KeeperMessage::Failed { code, message }) => {
                     return Err(with_exit_code(code, message));
                 }

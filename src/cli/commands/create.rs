@@ -1,13 +1,16 @@
 //! `sluice create`: creates a limit or lock. Omitted fields get the server's defaults.
 
+mod names;
+
 use std::collections::BTreeMap;
 
-use kube::api::{DynamicObject, PostParams};
+use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Map, Value, json};
 
 use crate::api::duration::parse_duration;
 use crate::api::key::Key;
-use crate::api::names;
+use crate::api::names::API_VERSION;
+use crate::api::slot_names::SlotNames;
 use crate::cli::args::kind;
 use crate::cli::args::names::{check_label, check_label_value};
 use crate::cli::args::target::qualified_args;
@@ -17,7 +20,7 @@ use crate::cli::error::{CliError, failed, render_error};
 use crate::cli::output::format;
 use crate::cli::output::{Format, Output};
 use crate::cli::query::suggest::set_slots;
-use crate::cli::query::{family, limits};
+use crate::cli::query::{family, limits, named_slots};
 use crate::ledger::{LimitKey, LimitKind};
 
 /// Arguments of `sluice create`.
@@ -26,6 +29,8 @@ use crate::ledger::{LimitKey, LimitKind};
 Examples:
   sluice create matlab --slots 3
   sluice create build --slots 2 --per-worker --override worker-3=4
+  sluice create staging --names amber,birch,cedar    # each holder receives one of the names
+  sluice create gpu --names 0..3 --per-worker
   sluice create licences/matlab --slots 5 --allow-namespaces All --release-policy Confirmed
   sluice create api --slots 10 --decay 2/1s    # rate limit that refills two slots per second
   sluice create lock/production --lease 30 --lock-delay 5
@@ -33,9 +38,13 @@ Examples:
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
-    /// Number of slots (per worker with --per-worker).
+    /// Number of slots (per worker with --per-worker). Defaults to the number of --names.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..=1_000_000))]
     slots: Option<i32>,
+    /// Slot names, such as amber,birch,cedar, or a range such as 0..3. Each granted slot has one
+    /// of the names, and no two holders share one.
+    #[arg(long, value_name = "NAMES")]
+    names: Option<SlotNames>,
     /// Create a separate limit for each worker.
     #[arg(long)]
     per_worker: bool,
@@ -122,12 +131,9 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     ensure_not_in_family(&server, &target).await?;
     let object: DynamicObject = serde_json::from_value(manifest).map_err(render_error)?;
     let api = limits::api(&server.client, &target);
-    let created = match api.create(&PostParams::default(), &object).await {
-        Ok(created) => created,
-        Err(kube::Error::Api(status)) if status.is_already_exists() => {
-            return Err(CliError::Conflict(already_exists_message(&target)));
-        }
-        Err(source) => return Err(failed(format!("failed to create {target}"), source)),
+    let created = match arguments.names {
+        Some(_) => names::create(&api, &target, &object).await?,
+        None => post(&api, &target, &PostParams::default(), &object).await?,
     };
     let text = || {
         let slots = created.data["spec"]["slots"].as_u64();
@@ -137,9 +143,27 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             Some(slots) => format!(" with {slots}"),
             None => String::new(),
         };
-        format!("{target} created{with}\n")
+        let names = arguments.names.as_ref();
+        let names = names.map(|it| format!(" (names: {})", named_slots::summary(it.names())));
+        format!("{target} created{with}{}\n", names.unwrap_or_default())
     };
     arguments.output.one(&created, text)
+}
+
+async fn post(
+    api: &Api<DynamicObject>,
+    target: &LimitKey,
+    params: &PostParams,
+    object: &DynamicObject,
+) -> Result<DynamicObject, CliError> {
+    api.create(params, object)
+        .await
+        .map_err(|error| match error {
+            kube::Error::Api(status) if status.is_already_exists() => {
+                CliError::Conflict(already_exists_message(target))
+            }
+            source => failed(format!("failed to create {target}"), source),
+        })
 }
 
 /// Returns a warning for each option that another option overrides.
@@ -189,10 +213,15 @@ async fn ensure_not_in_family(server: &Server, target: &LimitKey) -> Result<(), 
     )))
 }
 
-/// Builds the manifest of the object to create.
-fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
+/// Fails if an option does not apply to this kind of object, or a required option is missing.
+fn check_options(arguments: &Arguments, target: &LimitKey) -> Result<(), String> {
     let key = target.short();
     match target.kind {
+        LimitKind::Lock if arguments.names.is_some() => {
+            return Err(format!(
+                "{key} is a lock: --names applies only to limits; remove it, or specify a limit"
+            ));
+        }
         LimitKind::Lock => {
             let only_limits = arguments.slots.is_some()
                 || arguments.per_worker
@@ -211,7 +240,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
                 "{key} is a limit: --idle-seconds applies only to locks and to limits with --per-worker; remove it"
             ));
         }
-        LimitKind::Limit if arguments.slots.is_none() => {
+        LimitKind::Limit if arguments.slots.is_none() && arguments.names.is_none() => {
             // The namespace may not be known yet.
             let namespace_flag = match target.namespace.as_str() {
                 "" => String::new(),
@@ -223,12 +252,21 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         }
         LimitKind::Limit => {}
     }
+    Ok(())
+}
+
+/// Builds the manifest of the object to create.
+fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
+    check_options(arguments, target)?;
+    let slot_names = arguments.names.as_ref();
+    let slots = arguments.slots.or(slot_names.map(SlotNames::count));
     let allowed = arguments.allow_namespaces.as_deref().map(allowed);
     let decay = arguments.decay.as_deref().map(decay);
     let idle = arguments.idle_seconds.filter(|_| !arguments.per_worker);
     let family = arguments.per_worker.then(|| family(arguments));
     let spec = json_object([
-        ("slots", number(arguments.slots)),
+        ("slots", number(slots)),
+        ("slotNames", slot_names.map(|it| it.entries().into())),
         ("mode", text(&arguments.mode)),
         ("order", text(&arguments.order)),
         (
@@ -249,6 +287,9 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         ("idleSeconds", number(idle)),
         ("perWorker", family.transpose()?),
     ]);
+    if slot_names.is_some() {
+        names::validate(target, &spec)?;
+    }
     let metadata = json_object([
         ("name", Some(target.name.as_str().into())),
         (
@@ -257,7 +298,7 @@ fn manifest(arguments: &Arguments, target: &LimitKey) -> Result<Value, String> {
         ),
     ]);
     Ok(json!({
-        "apiVersion": names::API_VERSION,
+        "apiVersion": API_VERSION,
         "kind": kind::resource(target.kind).kind,
         "metadata": metadata,
         "spec": spec,
@@ -400,6 +441,49 @@ mod tests {
             lock["spec"],
             json!({"mode": "Paused", "allowedNamespaces": {"from": "Selector", "selector": selector}})
         );
+    }
+
+    #[test]
+    fn slots_default_to_the_number_of_names() {
+        for (line, spec) in [
+            (
+                "env --names a,b,c",
+                json!({"slots": 3, "slotNames": ["a", "b", "c"]}),
+            ),
+            (
+                "env --names a,b --slots 0",
+                json!({"slots": 0, "slotNames": ["a", "b"]}),
+            ),
+            (
+                "gpu --names 0..3 --per-worker",
+                json!({"slots": 4, "slotNames": ["0..3"], "perWorker": {}}),
+            ),
+        ] {
+            assert_eq!(build_manifest("", line).unwrap()["spec"], spec);
+        }
+    }
+
+    #[test]
+    fn invalid_names_are_reported_with_the_entry() {
+        let long_key = format!("{} --names a", "k".repeat(53));
+        for (line, reason) in [
+            ("env --names=", "is empty"),
+            ("env --names a,,b", "slot name \"\""),
+            ("env --names a,b!", "slot name \"b!\""),
+            ("env --names a,b,a", "\"a\" is listed twice"),
+            ("env --names 3..0", "\"3..0\" is reversed"),
+            ("env --names 0..999999999", "has 1000000000 names"),
+            ("env --names a,0..3", "\"0..3\" must be the only entry"),
+            ("env --names a,b --slots 3", "3 slots need 3 names"),
+            ("env --names a --per-worker --override big=2", "\"big\""),
+            ("env --names a --decay 1/1s", "rate limit"),
+            ("env --names a --mode Disabled", "cannot be disabled"),
+            ("lock/env --names a", "--names applies only to limits"),
+            (long_key.as_str(), "is too long"),
+        ] {
+            let error = build_manifest("", line).unwrap_err();
+            assert!(error.contains(reason), "{line}: {error}");
+        }
     }
 
     #[test]

@@ -10,10 +10,10 @@ use serde_json::Value;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::format;
-use crate::cli::output::table::{Table, Tone, styled};
+use crate::cli::output::table::{Table, Tone, printable, styled};
 use crate::cli::output::{self, Format, Output};
-use crate::cli::query::limits;
 use crate::cli::query::rows::{self, LimitRow};
+use crate::cli::query::{limits, named_slots};
 use crate::ledger::bounds::STATUS_SCHEMA;
 use crate::ledger::{LimitKind, LimitObject, Micros, later_format};
 
@@ -58,6 +58,12 @@ pub(in crate::cli) struct Details {
     conditions: Vec<ConditionRow>,
     /// Per-worker limits, if this limit is a family.
     workers: Vec<LimitRow>,
+    /// The rendered state of each slot name. Empty for an unnamed limit.
+    #[serde(skip)]
+    name_table: String,
+    /// Notes about unused names and ineffective pauses.
+    #[serde(skip)]
+    name_notes: Vec<String>,
 }
 
 /// A status condition.
@@ -86,11 +92,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     } else {
         Vec::new()
     };
-    if arguments.output.format == Format::Table {
-        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
-    }
     let now = Micros(server.clock.micros());
     let details = details(target.kind, object, &siblings, now);
+    if arguments.output.format == Format::Table {
+        output::print_notes(&server.warnings([target.namespace.as_str()]).await);
+        output::print_notes(&details.name_notes);
+    }
     arguments.output.one(&details, || text(&details))
 }
 
@@ -127,6 +134,8 @@ fn details(
             })
             .collect(),
         workers: siblings.iter().filter(ours).map(rows::limit).collect(),
+        name_table: named_slots::state_table(&limit),
+        name_notes: named_slots::spec_notes(&limit),
     }
 }
 
@@ -146,7 +155,7 @@ fn text(details: &Details) -> String {
         let _ = writeln!(out, "{text}");
     };
     if row.ready != Some(true) {
-        line(styled(&row.message, Tone::Bad));
+        line(styled(&printable(&row.message), Tone::Bad));
     }
     if let Some(used) = details.coming_back {
         let decay = &details.spec["decay"];
@@ -169,7 +178,7 @@ fn text(details: &Details) -> String {
         let expected = matches!(condition.kind.as_str(), "Ready" | "Saturated");
         if condition.holds && !expected {
             let message = format!("{}: {}", condition.kind, condition.message);
-            line(styled(&message, Tone::Notable));
+            line(styled(&printable(&message), Tone::Notable));
         }
     }
     if !details.released.is_empty() {
@@ -186,7 +195,8 @@ fn text(details: &Details) -> String {
         };
         settings.row([name.as_str().into(), value.into()]);
     }
-    line(format!("\n{}", settings.render().trim_end()));
+    let tables = settings.render() + &details.name_table;
+    line(format!("\n{}", tables.trim_end()));
     if !details.workers.is_empty() {
         line(format!(
             "\n{}",

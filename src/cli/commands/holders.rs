@@ -1,10 +1,13 @@
 //! `sluice holders`: lists the holders in the status of a limit or lock, with details from their
 //! pods, claims and Jobs.
 
+use serde::Serialize;
+
 use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
-use crate::cli::output::Output;
+use crate::cli::output::{self, Output};
+use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, HolderInfo};
 use crate::cli::query::{limits, rows, unhealthy};
 use crate::controller::translate;
@@ -16,7 +19,10 @@ use crate::ledger::{HolderKind, Micros};
 Examples:
   sluice holders matlab
   sluice holders build:worker-1 -n team
-  sluice holders lock/production -o json | jq -r '.items[].name'")]
+  sluice holders lock/production -o json | jq -r '.items[].name'
+
+For a named limit, the SLOT column has each holder's slot names, and paused names follow with their
+reasons. In JSON they are in pausedNames, as for `sluice limits`.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
@@ -24,6 +30,16 @@ pub(in crate::cli) struct Arguments {
     output: Output,
     #[command(flatten)]
     scope: Scope,
+}
+
+/// The JSON and YAML output.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HolderList {
+    items: Vec<rows::HolderRow>,
+    notes: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    paused_names: Vec<PausedName>,
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -78,9 +94,17 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
             notes.push(until.to_owned());
         }
     }
-    let table = || match items.as_slice() {
-        [] => format!("{target} has no holders\n"),
-        items => rows::holder_table(&limit, items, now),
+    let list = HolderList {
+        items,
+        notes,
+        paused_names: named_slots::paused(&limit),
     };
-    arguments.output.list(&items, &notes, table)
+    arguments.output.one(&list, || {
+        output::print_notes(&list.notes);
+        let holders = match list.items.as_slice() {
+            [] => format!("{target} has no holders\n"),
+            items => rows::holder_table(&limit, items, now),
+        };
+        holders + &named_slots::paused_table(&list.paused_names)
+    })
 }

@@ -5,7 +5,7 @@ use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::Output;
 use crate::cli::query::controller_health::Controllers;
-use crate::cli::query::{limits, rows};
+use crate::cli::query::{limits, named_slots, rows};
 
 /// Arguments of `sluice limits`.
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     found.sort_by_key(|it| (it.key.namespace.clone(), it.key.clone()));
     let items: Vec<rows::LimitRow> = found.iter().map(rows::limit).collect();
     let controllers = Controllers::read(&server.client, &server.clock).await;
-    let notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
+    let mut notes = controllers.warnings(items.iter().map(|it| it.namespace.as_str()));
+    // A family's notes cover its workers.
+    let standalone = found.iter().filter(|it| it.owner.is_none());
+    notes.extend(standalone.flat_map(named_slots::notes));
     if items.is_empty() && arguments.output.format == output::Format::Table {
         if let Some(name) = namespace
             && limits::namespace_is_missing(&server, name).await

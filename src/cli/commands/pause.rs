@@ -1,4 +1,7 @@
-//! `sluice pause` and `sluice resume`: set `spec.mode` of a limit or lock.
+//! `sluice pause` and `sluice resume`: set `spec.mode` of a limit or lock, or pause individual slot
+//! names.
+
+mod names;
 
 use serde_json::json;
 
@@ -6,7 +9,7 @@ use crate::cli::args::target::qualified_args;
 use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
-use crate::cli::query::{family, limits, rows};
+use crate::cli::query::{family, limits, named_slots, rows};
 use crate::controller::translate;
 
 /// Arguments of `sluice pause`.
@@ -14,10 +17,19 @@ use crate::controller::translate;
 #[command(after_help = "\
 Examples:
   sluice pause matlab
-  sluice pause lock/production -n team    # until `sluice resume lock/production -n team`")]
+  sluice pause lock/production -n team    # until `sluice resume lock/production -n team`
+  sluice pause staging --name birch --reason 'disk full'
+  sluice pause gpu:worker-1 --name 2      # for one worker; use gpu for all workers")]
 pub(in crate::cli) struct PauseArgs {
     #[command(flatten)]
     named: TargetArgs,
+    /// Slot name to pause instead of the whole limit. Its current holder keeps it. May be repeated,
+    /// or a comma-separated list.
+    #[arg(long = "name", value_name = "NAME", value_delimiter = ',')]
+    slot_names: Vec<String>,
+    /// Reason for pausing the name, displayed by `sluice holders`. Requires --name.
+    #[arg(long, value_name = "TEXT", requires = "slot_names")]
+    reason: Option<String>,
     #[command(flatten)]
     scope: Scope,
 }
@@ -27,20 +39,32 @@ pub(in crate::cli) struct PauseArgs {
 #[command(after_help = "\
 Examples:
   sluice resume matlab
-  sluice resume lock/production -n team")]
+  sluice resume lock/production -n team
+  sluice resume staging --name birch")]
 pub(in crate::cli) struct ResumeArgs {
     #[command(flatten)]
     named: TargetArgs,
+    /// Slot name to resume instead of the whole limit. May be repeated, or a comma-separated list.
+    #[arg(long = "name", value_name = "NAME", value_delimiter = ',')]
+    slot_names: Vec<String>,
     #[command(flatten)]
     scope: Scope,
 }
 
 pub(in crate::cli) async fn pause(arguments: PauseArgs) -> Result<(), CliError> {
-    set_mode(&arguments.named, &arguments.scope, "Paused").await
+    let (target, scope) = (&arguments.named, &arguments.scope);
+    match arguments.slot_names.as_slice() {
+        [] => set_mode(target, scope, "Paused").await,
+        slot_names => names::pause(target, scope, slot_names, arguments.reason.as_deref()).await,
+    }
 }
 
 pub(in crate::cli) async fn resume(arguments: ResumeArgs) -> Result<(), CliError> {
-    set_mode(&arguments.named, &arguments.scope, "Active").await
+    let (target, scope) = (&arguments.named, &arguments.scope);
+    match arguments.slot_names.as_slice() {
+        [] => set_mode(target, scope, "Active").await,
+        slot_names => names::resume(target, scope, slot_names).await,
+    }
 }
 
 async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result<(), CliError> {
@@ -73,6 +97,9 @@ async fn set_mode(target_args: &TargetArgs, scope: &Scope, mode: &str) -> Result
             "{target} is also quarantined and grants nothing; to lift the quarantine, run `sluice quarantine {} --end`",
             qualified_args(&target)
         )]);
+    }
+    if let Some(paused) = named_slots::paused_note(&limit).filter(|_| mode == "Active") {
+        output::print_notes(&[format!("{paused}; use --name to resume them")]);
     }
     Ok(())
 }

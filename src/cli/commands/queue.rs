@@ -13,7 +13,7 @@ use crate::cli::output::table::{Cell, Table, Tone};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::request_status::request_status;
 use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::{limits, request, rows};
+use crate::cli::query::{limits, named_slots, request, rows};
 use crate::ledger::{
     HolderKind, LimitKey, Micros, Reason, RequestPhase, RequestStatus, Span, Waiter,
 };
@@ -119,6 +119,13 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     }
     let mut notes = snapshot.controllers.warnings([key.namespace.as_str()]);
     notes.extend_from_slice(&snapshot.visibility.notes);
+    notes.extend(
+        snapshot
+            .limits
+            .get(&key)
+            .into_iter()
+            .flat_map(named_slots::notes),
+    );
     if arguments.output.format == Format::Table {
         if items.is_empty() {
             output::print_notes(&notes);

@@ -133,6 +133,8 @@ async fn report(
 fn ensure_reportable(target: &LimitKey, object: &DynamicObject) -> Result<(), CliError> {
     let reason = if target.kind == LimitKind::Lock {
         "is a lock, and locks have no slots"
+    } else if object.data["spec"]["slotNames"].is_array() {
+        "has slot names, and a count does not identify the names in use; pause those names with `sluice pause KEY --name NAME` instead"
     } else if limits::is_family(object) {
         "is a per-worker limit; specify a worker, such as build:worker-1"
     } else if object.data["spec"]["decay"].is_object() {

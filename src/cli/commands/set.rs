@@ -1,6 +1,8 @@
 //! `sluice set`: updates a limit. Shrinking a limit does not affect current holders, which the
 //! output points out.
 
+mod names;
+
 use kube::api::DynamicObject;
 use serde_json::json;
 
@@ -8,7 +10,7 @@ use crate::cli::args::{Scope, Server, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output;
 use crate::cli::output::format;
-use crate::cli::query::{family, limits, rows};
+use crate::cli::query::{family, limits, named_slots, rows, suggest};
 use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind};
 
@@ -26,6 +28,8 @@ pub(in crate::cli) struct Arguments {
 enum SetCommand {
     /// Set the number of slots of a limit.
     Slots(SetSlotsArgs),
+    /// Set the slot names of a limit.
+    Names(names::Arguments),
 }
 
 /// Arguments of `sluice set slots`.
@@ -55,19 +59,48 @@ fn parse_slots(text: &str) -> Result<i32, String> {
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
-    let SetCommand::Slots(arguments) = arguments.what;
-    let (server, target) = arguments.named.open(&arguments.scope).await?;
+    match arguments.what {
+        SetCommand::Slots(arguments) => {
+            let (server, target) = arguments.named.open(&arguments.scope).await?;
+            ensure_is_limit(&target)?;
+            slots(&server, &target, arguments.slots).await
+        }
+        SetCommand::Names(arguments) => names::run(arguments).await,
+    }
+}
+
+fn ensure_is_limit(target: &LimitKey) -> Result<(), CliError> {
     if target.kind == LimitKind::Lock {
         return Err(CliError::Usage(format!(
             "{target} is a lock and has no slots; to specify a limit, omit lock/"
         )));
     }
-    slots(&server, &target, arguments.slots).await
+    Ok(())
+}
+
+/// Fails if `object` has slot names, but fewer than `slots`.
+fn ensure_enough_names(
+    target: &LimitKey,
+    object: &DynamicObject,
+    slots: i32,
+) -> Result<(), CliError> {
+    let names = named_slots::listed(&translate::limit(target.kind, object.clone()));
+    if names.is_empty() || usize::try_from(slots).is_ok_and(|slots| slots <= names.len()) {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "cannot set {}: {target} has only {} ({}); add names with `{}`",
+        counted(slots),
+        format::counted(names.len(), "name"),
+        named_slots::summary(&names),
+        suggest::set_names(target)
+    )))
 }
 
 async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), CliError> {
     let object = limits::find(server, target).await?;
     if let Some(family) = family::family(server, target, object.as_ref()).await? {
+        ensure_enough_names(&family.target, &family.object, slots)?;
         let worker = family.worker.as_str();
         let patch = json!({"spec": {"perWorker": {"overrides": {worker: slots}}}});
         limits::merge(server, &family.target, &family.object, patch).await?;
@@ -80,10 +113,14 @@ async fn slots(server: &Server, target: &LimitKey, slots: i32) -> Result<(), Cli
     let Some(object) = object else {
         return Err(limits::missing(server, target).await);
     };
+    ensure_enough_names(target, &object, slots)?;
     let before = object.data["spec"]["slots"].as_i64();
     let patch = json!({"spec": {"slots": slots}});
     let changed = limits::merge(server, target, &object, patch).await?;
-    output::print_line(&describe_change(target, &changed, before, slots))
+    output::print_line(&describe_change(target, &changed, before, slots))?;
+    let unused = named_slots::unused_note(&translate::limit(target.kind, changed));
+    output::print_notes(unused.as_slice());
+    Ok(())
 }
 
 /// Describes the new slot count and its effect on current holders.

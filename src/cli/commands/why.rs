@@ -128,7 +128,7 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
     if explanation.limits.is_empty() {
         return out;
     }
-    let mut table = Table::new("NAMESPACE KEY WANTS HELD IN-USE OF POSITION");
+    let mut table = Table::new("NAMESPACE KEY WANTS HELD SLOT IN-USE OF POSITION");
     for detail in &explanation.limits {
         let slots = detail.slots.map(|it| it.to_string());
         let amount = slots.or_else(|| detail.mode.clone());
@@ -140,11 +140,17 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
             format::short(detail.kind, &detail.key).into(),
             amount.unwrap_or_default().into(),
             if detail.held { "yes" } else { "no" }.into(),
+            format::slot_names(&detail.slot_names).into(),
             in_use.as_deref().unwrap_or("?").into(),
             of.as_deref().unwrap_or("-").into(),
             position.as_deref().unwrap_or("-").into(),
         ]);
     }
+    let has_names = explanation
+        .limits
+        .iter()
+        .any(|it| !it.slot_names.is_empty());
+    table.keep_if(has_names, "SLOT");
     let _ = write!(out, "\n{}", table.render());
     out
 }

@@ -40,19 +40,11 @@ pub(super) type Workers<'a> = BTreeMap<LimitKey, Vec<&'a LimitObject>>;
 pub(super) fn workers(snapshot: &LiveSnapshot) -> Workers<'_> {
     let mut workers = Workers::new();
     for limit in snapshot.cluster.limits.values() {
-        if let Some(family) = family(snapshot, &limit.key) {
-            workers.entry(family).or_default().push(limit);
+        if let Some(family) = snapshot.cluster.family_of(&limit.key) {
+            workers.entry(family.key.clone()).or_default().push(limit);
         }
     }
     workers
-}
-
-/// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its name
-/// has the same form.
-fn family(snapshot: &LiveSnapshot, limit: &LimitKey) -> Option<LimitKey> {
-    let (family, _) = limit.parent()?;
-    let spec = snapshot.cluster.limits.get(&family)?.spec.read()?;
-    spec.family.is_some().then_some(family)
 }
 
 /// Returns the rows of the limits and locks that match `filter`. Workers are folded into their
@@ -63,7 +55,8 @@ pub(super) fn limit_rows(
 ) -> Vec<LiveLimitRow> {
     let workers = workers(snapshot);
     let objects = snapshot.cluster.limits.values();
-    let visible = objects.filter(|it| filter(&it.key) && family(snapshot, &it.key).is_none());
+    let visible =
+        objects.filter(|it| filter(&it.key) && snapshot.cluster.family_of(&it.key).is_none());
     visible
         .map(|it| limit_row(snapshot, it, &workers))
         .collect()

@@ -1,7 +1,7 @@
 //! Table rows for pods, claims and Jobs in the live views.
 //!
 //! Adjacent identical requests with the same owner are merged, so a Job with a hundred pods takes
-//! one row.
+//! one row. Holders of named slots are never merged, so that each row shows who has which name.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use super::live_snapshot::LiveSnapshot;
 use crate::cli::output::format::{self, Time};
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::request_status::request_status;
-use crate::cli::query::rows;
+use crate::cli::query::{named_slots, rows};
 use crate::ledger::{
     Amount, LimitKey, LimitObject, RequestPhase, RequestState, RequestStatus, Waiter,
 };
@@ -33,6 +33,9 @@ pub(in crate::cli) struct RequestRow {
     /// The total slots of all requests in the row. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
+    /// The slot names of a holder, such as `2, 3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slot_names: Option<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<String>,
@@ -85,8 +88,11 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
         let read = snapshot.cluster.requests.get(&lease.uid);
         let owner = read.and_then(|read| read.owner.clone());
         let (slots, mode) = parts(lease.amount);
+        let names = named_slots::held(lease);
         let joins = |(last, amount, found): &&mut (RequestRow, Amount, bool)| {
             owner.is_some()
+                && names.is_empty()
+                && last.slot_names.is_none()
                 && last.owner == owner
                 && last.namespace == lease.namespace.as_str()
                 && *amount == lease.amount
@@ -106,6 +112,7 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
             owner: owner.or_else(|| read?.holder.clone()),
             count: 1,
             slots,
+            slot_names: (!names.is_empty()).then(|| named_slots::summary(&names)),
             mode,
             since: Time(lease.granted_at),
             note: adopted.then(|| "adopted, exceeds capacity".to_owned()),

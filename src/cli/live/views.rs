@@ -12,9 +12,10 @@ use super::request_row::{self, ROWS_MAX, RequestRow};
 use super::search::{Matches, search};
 use crate::cli::args::target::qualified_args;
 use crate::cli::output::format::Time;
+use crate::cli::query::named_slots::{self, PausedName};
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::rows;
-use crate::cli::query::suggest::set_slots;
+use crate::cli::query::suggest::{resume_name, set_names, set_slots};
 use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, SEGMENT_SEPARATOR};
 
 /// The location that a view displays.
@@ -77,12 +78,19 @@ pub(in crate::cli) struct All {
 
 /// The view of one limit or lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct Limit {
     #[serde(flatten)]
     pub(in crate::cli) line: LiveLimitRow,
     /// The message of the `Ready` condition, if the limit is not ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) message: Option<String>,
+    /// The slot names, such as `amber, birch` or `0..3`. Only for a named limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) slot_names: Option<String>,
+    pub(in crate::cli) paused_names: Vec<PausedName>,
+    /// Notes about unused names and ineffective pauses.
+    pub(in crate::cli) name_notes: Vec<String>,
     pub(in crate::cli) past: Vec<Sample>,
     /// The per-worker limits of a family.
     pub(in crate::cli) workers: Vec<LiveLimitRow>,
@@ -193,22 +201,39 @@ fn limit(snapshot: &LiveSnapshot, object: &LimitObject) -> Limit {
     });
     Limit {
         message: (row.ready != Some(true)).then_some(row.message),
+        slot_names: (!row.slot_names.is_empty()).then(|| named_slots::summary(&row.slot_names)),
+        paused_names: row.paused_names,
+        name_notes: named_slots::spec_notes(object),
         past,
         workers: lines.collect(),
         holders,
         queue: request_row::queue(snapshot, &object.key),
-        changes: changes(object, row.mode),
+        changes: changes(snapshot, object, row.mode),
         line,
     }
 }
 
 /// Returns commands that modify a limit or lock. The page displays them but never runs them.
-fn changes(object: &LimitObject, mode: Option<&str>) -> Vec<(&'static str, String)> {
+fn changes(
+    snapshot: &LiveSnapshot,
+    object: &LimitObject,
+    mode: Option<&str>,
+) -> Vec<(&'static str, String)> {
     let (key, cli_target) = (&object.key, qualified_args(&object.key));
     let mut changes = Vec::new();
     if let (LimitKind::Limit, Some(spec)) = (key.kind, object.spec.read()) {
         let more = spec.capacity.saturating_add(1);
-        changes.push(("Add slots", set_slots(key, more)));
+        let names = spec.names.as_deref();
+        if names.is_none_or(|it| it.in_service(spec.capacity).len() < it.list().len()) {
+            changes.push(("Add slots", set_slots(key, more)));
+        }
+        if names.is_some() {
+            let family = snapshot.cluster.family_of(key).unwrap_or(object);
+            let pause = format!("sluice pause {cli_target} --name NAME --reason WHY");
+            changes.push(("Change the slot names", set_names(&family.key)));
+            changes.push(("Pause a slot name", pause));
+            changes.push(("Resume a slot name", resume_name(key, "NAME")));
+        }
     }
     changes.push(match mode {
         Some("Paused") => ("Resume granting", format!("sluice resume {cli_target}")),

@@ -392,3 +392,52 @@ fn workers_are_in_the_line_of_their_family_and_others_have_their_own() {
     };
     assert_eq!(line(&found.limits[0]), "gpu 1 of Some(2)");
 }
+
+#[test]
+fn named_limit_view_has_names_pauses_and_matching_commands() {
+    let spec = json!({"slots": 3, "slotNames": ["a", "b", "c"], "pausedNames": {"c": "disk full"}});
+    let env = fixtures::named_limit("env", spec, &[("one", &["a"]), ("two", &["b"])]);
+    let pods = ["one", "two"].map(|name| of_job("e2e", name, 1, "env"));
+    let view = one(&live_snapshot(&[env], &pods), "env");
+    assert_eq!(view.line.state, "1 name paused");
+    assert_eq!(view.slot_names.as_deref(), Some("a, b, c"));
+    assert_eq!(view.paused_names[0].describe(), "c (disk full)");
+    // Pods of one Job would share a row in an unnamed limit.
+    let names: Vec<_> = view
+        .holders
+        .iter()
+        .map(|it| it.slot_names.as_deref())
+        .collect();
+    assert_eq!(names, [Some("a"), Some("b")]);
+    // Every name is in service, so the API server would reject another slot.
+    assert_eq!(view.changes[0].1, "sluice set names env NAMES -n team");
+}
+
+#[test]
+fn name_reasons_have_suggestions() {
+    let named = |paused: Value| json!({"slots": 2, "slotNames": ["a", "b"], "pausedNames": paused});
+    for (env, reason, command) in [
+        (
+            fixtures::named_limit("env", named(json!({"b": ""})), &[]),
+            "NamesPaused",
+            "sluice resume env --name b -n team",
+        ),
+        (
+            limit("env", named(json!({})), &[("old", 1)]),
+            "UnnamedHolders",
+            "sluice holders env -n team",
+        ),
+        (
+            fixtures::named_limit("env", json!({"slots": 2}), &[]),
+            "NamesMissing",
+            "sluice set names env NAMES -n team",
+        ),
+    ] {
+        let snapshot = live_snapshot(&[env], &[waiting("pod", 1, slots("env=2"))]);
+        let answer = why(&snapshot, "pod").answer;
+        assert_eq!(
+            (&*answer.reason, answer.command.as_deref()),
+            (reason, Some(command))
+        );
+    }
+}

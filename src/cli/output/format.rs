@@ -58,6 +58,14 @@ pub(in crate::cli) fn parts(of: Amount) -> (Option<u32>, Option<String>) {
     }
 }
 
+/// Formats the slot names of a holder as it receives them, such as `2,3`, or `-` if it has none.
+pub(in crate::cli) fn slot_names(names: &[String]) -> String {
+    match names {
+        [] => "-".to_owned(),
+        names => names.join(","),
+    }
+}
+
 pub(in crate::cli) fn mode(mode: Mode) -> &'static str {
     match mode {
         Mode::Active => "Active",

@@ -9,6 +9,7 @@ use kube::Client;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
 use serde_json::Value;
 
+use crate::api::ConcurrencyLimitSpec;
 use crate::cli::args::Server;
 use crate::cli::args::{connection, kind};
 use crate::cli::error::{CliError, failed};
@@ -208,13 +209,59 @@ pub(in crate::cli) async fn merge_in(
     client: &Client,
     target: &LimitKey,
     object: &DynamicObject,
+    patch: Value,
+) -> kube::Result<DynamicObject> {
+    merge_with(client, target, object, patch, &PatchParams::default()).await
+}
+
+/// Returns the object that [`merge`] would store, using a server-side dry run.
+pub(in crate::cli) async fn preview_merge(
+    server: &Server,
+    target: &LimitKey,
+    object: &DynamicObject,
+    patch: Value,
+) -> Result<DynamicObject, CliError> {
+    let params = PatchParams::default().dry_run();
+    let patched = merge_with(&server.client, target, object, patch, &params).await;
+    patched.map_err(|source| failed(format!("failed to update {target}"), source))
+}
+
+async fn merge_with(
+    client: &Client,
+    target: &LimitKey,
+    object: &DynamicObject,
     mut patch: Value,
+    params: &PatchParams,
 ) -> kube::Result<DynamicObject> {
     patch["metadata"]["uid"] = object.metadata.uid.as_deref().into();
     let patch = Patch::Merge(patch);
     let api = api(client, target);
-    api.patch(target.name.as_str(), &PatchParams::default(), &patch)
-        .await
+    api.patch(target.name.as_str(), params, &patch).await
+}
+
+/// Parses the spec of a limit as the API type, so that a change can be validated before it is sent.
+pub(in crate::cli) fn typed_spec(
+    target: &LimitKey,
+    object: &DynamicObject,
+) -> Result<ConcurrencyLimitSpec, CliError> {
+    serde_json::from_value(object.data["spec"].clone()).map_err(|cause| {
+        CliError::Conflict(format!(
+            "cannot parse the spec of {target}: {cause}; correct it with `kubectl edit`, or upgrade `sluice`"
+        ))
+    })
+}
+
+/// Fails if the response to a write of `spec.slotNames` lacks that field, which older CRDs prune.
+pub(in crate::cli) fn ensure_names_stored(
+    target: &LimitKey,
+    response: &DynamicObject,
+) -> Result<(), CliError> {
+    if response.data["spec"]["slotNames"].is_array() {
+        return Ok(());
+    }
+    Err(CliError::Conflict(format!(
+        "failed to store the names of {target}: the installed CRDs do not support slot names; upgrade Sluice and its CRDs, then run the command again"
+    )))
 }
 
 /// Returns whether a limit selects the namespaces that it serves by label.

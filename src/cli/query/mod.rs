@@ -11,7 +11,7 @@
 //!   is not ready.
 //! - [`suggest`]: the command that unblocks a request.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
-//! - [`rows`]: output rows for limits and holders.
+//! - [`rows`]: output rows for limits and holders. [`named_slots`]: the state of slot names.
 //!
 //! Apart from the patch helpers in [`limits`], this module never writes to the API server. Its I/O
 //! is tested against a real control plane in `tests/it/cli`.
@@ -24,6 +24,7 @@ pub(super) mod family;
 pub(super) mod health;
 pub(super) mod jobs;
 pub(super) mod limits;
+pub(super) mod named_slots;
 pub(super) mod pods;
 pub(super) mod request;
 pub(super) mod request_status;

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::controller_health::ControllerHealth;
+use super::named_slots::{self, PausedName};
 use super::request::{self, HolderInfo};
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Table, Tone};
@@ -25,6 +26,16 @@ pub(in crate::cli) struct LimitRow {
     /// Total slots, or slots per worker with `perWorker`. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u64>,
+    /// Slot names, with a range expanded. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
+    /// Slot names that are paused. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) paused_names: Vec<PausedName>,
+    /// Slot names that are never granted, because the limit has fewer slots than names. Absent if
+    /// there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) unused_names: Vec<String>,
     /// Whether this is a family, which has a separate limit for each worker.
     pub(in crate::cli) per_worker: bool,
     /// Number of slots held, or number of holders of a lock, including adopted holders. For a rate
@@ -63,6 +74,9 @@ pub(in crate::cli) struct HolderRow {
     /// Number of slots held. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u32>,
+    /// Names of the slots held. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<String>,
@@ -107,6 +121,9 @@ pub(in crate::cli) fn limit(limit: &LimitObject) -> LimitRow {
         slots: spec
             .filter(|_| limit.key.kind == LimitKind::Limit)
             .map(|spec| spec.capacity),
+        slot_names: named_slots::listed(limit),
+        paused_names: named_slots::paused(limit),
+        unused_names: named_slots::unused(limit),
         per_worker: spec.is_some_and(|spec| spec.family.is_some()),
         in_use: used(limit),
         outside: limit.counted_outside().map(|outside| outside.units),
@@ -217,6 +234,10 @@ impl LimitRow {
             (_, None) if !self.reason.is_empty() => (self.reason.clone(), Tone::Notable),
             (_, None) => ("Not reconciled yet".to_owned(), Tone::Notable),
             (_, Some(false)) => (self.reason.clone(), Tone::Bad),
+            _ if !self.paused_names.is_empty() && more.is_none_or(|more| more == 0) => {
+                let names = format::counted(self.paused_names.len(), "name");
+                (format!("{names} paused"), Tone::Notable)
+            }
             _ if self.per_worker => (String::new(), Tone::Plain),
             _ => match more {
                 Some(more) if more > 0 => (format!("{more} over capacity"), Tone::Notable),
@@ -273,6 +294,7 @@ pub(in crate::cli) fn holders(limit: &LimitObject, holder_info: &HolderInfo) -> 
             name: lease.name.to_string(),
             uid: lease.uid.to_string(),
             slots,
+            slot_names: named_slots::held(lease),
             mode,
             since: format::time(lease.granted_at),
             token: lease.token.0,
@@ -293,13 +315,14 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
         LimitKind::Lock => "MODE",
     };
     let mut table = Table::new(&format!(
-        "NAMESPACE NAME {amount} SINCE TOKEN ATTEMPT ADOPTED PHASE HOLDER"
+        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE HOLDER"
     ));
     for (row, (lease, _)) in rows.iter().zip(leases(limit)) {
         table.row([
             row.namespace.as_str().into(),
             request::short(lease.kind, &row.name).into(),
             format::amount(lease.amount).into(),
+            format::slot_names(&row.slot_names).into(),
             format::age(now, lease.granted_at).into(),
             row.token.to_string().into(),
             row.attempt.as_str().into(),
@@ -315,6 +338,8 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
             row.holder.as_deref().unwrap_or_default().into(),
         ]);
     }
+    let has_names = rows.iter().any(|it| !it.slot_names.is_empty());
+    table.keep_if(has_names || named_slots::of(limit).is_some(), "SLOT");
     table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
     table.render()
 }

@@ -193,6 +193,13 @@ impl Snapshot {
         is_match.then_some(message.as_str())
     }
 
+    /// Returns the family of a per-worker limit. Returns `None` for any other limit, even if its
+    /// name has the same form.
+    pub(in crate::cli) fn family_of(&self, limit: &LimitKey) -> Option<&LimitObject> {
+        let family = self.limits.get(&limit.parent()?.0)?;
+        family.spec.read()?.family.is_some().then_some(family)
+    }
+
     /// Returns whether the limits and locks in the namespace of `limit` were read.
     pub(in crate::cli) fn has_read(&self, limit: &LimitKey) -> bool {
         let readable_namespaces = self.visibility.readable_namespaces.as_ref();

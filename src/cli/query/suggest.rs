@@ -5,9 +5,10 @@
 //! request. Tested in `live/views_tests.rs`.
 
 use super::controller_health::ungate_command;
+use super::named_slots;
 use super::snapshot::Snapshot;
 use crate::cli::args::target::qualified_args;
-use crate::ledger::{HolderKind, LimitKey, LimitKind, Reason, Uid};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Reason, Uid};
 
 /// Returns the command that resolves `reason`, if a single command does.
 pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) -> Option<String> {
@@ -37,6 +38,17 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
         Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
             Some(format!("sluice quarantine {} --end", qualified_args(key)))
         }
+        Reason::NamesPaused => {
+            let (name, _) = limit?.spec.read()?.paused_names().next()?;
+            // A pause for all workers can only be resumed in the family.
+            let pauses = |it: &&LimitObject| {
+                named_slots::of(it).is_some_and(|it| it.paused().contains_key(name))
+            };
+            let family = snapshot.family_of(key).filter(pauses);
+            Some(resume_name(family.map_or(key, |it| &it.key), name.as_str()))
+        }
+        Reason::UnnamedHolders => Some(format!("sluice holders {}", qualified_args(key))),
+        Reason::NamesMissing => Some(set_names(snapshot.family_of(key).map_or(key, |it| &it.key))),
         _ => None,
     }
 }
@@ -46,6 +58,24 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
 fn has_controller_hint(snapshot: &Snapshot, uid: &Uid, missing: &LimitKey, computed: &str) -> bool {
     let reported = snapshot.missing_limit_message(uid, missing);
     reported.is_some_and(|reported| reported != computed)
+}
+
+/// Returns the command that sets the slot names of a limit, with a placeholder for the names.
+pub(in crate::cli) fn set_names(limit: &LimitKey) -> String {
+    format!(
+        "sluice set names {} NAMES -n {}",
+        limit.short(),
+        limit.namespace
+    )
+}
+
+/// Returns the command that resumes a paused slot name.
+pub(in crate::cli) fn resume_name(limit: &LimitKey, name: &str) -> String {
+    format!(
+        "sluice resume {} --name {name} -n {}",
+        limit.short(),
+        limit.namespace
+    )
 }
 
 /// Returns the command that sets the slots of a limit.

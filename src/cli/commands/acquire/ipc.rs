@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Acquired;
+use crate::cli::commands::run::name_variables::NameVariables;
 
 /// A keeper message, encoded as one line of JSON.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -13,7 +14,7 @@ pub(super) enum KeeperMessage {
     /// A warning about an option that was not fully applied.
     Warning(String),
     /// The request was granted.
-    Granted(Acquired),
+    Granted(Acquired, NameVariables),
     /// The request failed, and the keeper is exiting.
     Failed {
         /// Exit code for `sluice acquire`.
@@ -35,6 +36,7 @@ mod tests {
             namespace: "team".to_owned(),
             tokens: "gpu=1".to_owned(),
             lock_tokens: String::new(),
+            slot_names: [("gpu".to_owned(), vec!["2".to_owned()])].into(),
             keeper: 7,
         };
         let failed = KeeperMessage::Failed {
@@ -43,7 +45,7 @@ mod tests {
         };
         let expected = [
             KeeperMessage::Waiting("no free slots".to_owned()),
-            KeeperMessage::Granted(acquired),
+            KeeperMessage::Granted(acquired, [("UNSET".to_owned(), None)].into()),
             failed,
         ];
         let sent: Vec<u8> = expected.iter().flat_map(encode).collect();

@@ -73,7 +73,7 @@ async fn keep(
     let programs = Programs::track(parent.pid(), &held.claim(), lease.unwrap_or_default());
     let watcher = (on_loss == OnLoss::Term)
         .then(|| Watcher::start(pid, &WatcherMessage::Held(held.deadlines(), Vec::new())));
-    let granted = KeeperMessage::Granted(acquired(&held, backend));
+    let granted = KeeperMessage::Granted(acquired(&held, backend), held.name_variables.clone());
     // Once the grant is reported the script may start programs, so its exit alone no longer
     // releases the slots.
     if send(&granted).is_err() || confirmation.await != Ok(true) {
@@ -149,6 +149,7 @@ fn acquired(held: &Held, backend: &Backend) -> Acquired {
         namespace: backend.namespace().to_owned(),
         tokens: held.tokens(false),
         lock_tokens: held.tokens(true),
+        slot_names: held.slot_names(),
         keeper: std::process::id(),
     }
 }

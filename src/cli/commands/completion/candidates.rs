@@ -5,8 +5,8 @@
 //! completed, and may be empty. The output has one line per candidate, followed by the directive
 //! `:4`, which disables file completion.
 //!
-//! Subcommands and flags come from the clap definition, and limit and lock names from the cluster.
-//! Errors are never printed, because they would garble the user's command line.
+//! Subcommands and flags come from the clap definition, and limit, lock and slot names from the
+//! cluster. Errors are never printed, because they would garble the user's command line.
 
 use std::time::Duration;
 
@@ -14,11 +14,12 @@ use clap::{Arg, Command, CommandFactory as _, Parser};
 use kube::Api;
 use kube::config::Kubeconfig;
 
-use crate::cli::args::Scope;
+use crate::cli::args::{Scope, Server, target};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::output;
-use crate::cli::query::limits;
+use crate::cli::query::{family, limits, named_slots};
+use crate::controller::translate;
 
 /// The name under which kubectl invokes this binary for completion.
 pub(in crate::cli) const NAME: &str = "kubectl_complete-sluice";
@@ -39,6 +40,18 @@ enum CompletionKind<'a> {
     Nothing,
 }
 
+/// The kind of names to read from the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lookup<'a> {
+    Namespaces,
+    Keys,
+    /// The slot names of the limit `key`: all of them, or only the paused ones.
+    SlotNames {
+        key: &'a str,
+        only_paused: bool,
+    },
+}
+
 /// The connection and namespace flags typed so far.
 #[derive(Debug, Parser)]
 #[command(ignore_errors = true, disable_help_flag = true)]
@@ -53,9 +66,11 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
     let (last, typed) = words
         .split_last()
         .map_or(("", words), |(it, rest)| (it, rest));
-    let (command, kind) = classify(&command, typed, last);
+    let (command, kind, key) = classify(&command, typed, last);
     let mut found = match kind {
-        CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => names(arg, typed),
+        CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => {
+            names(command, arg, key, typed)
+        }
         known => static_candidates(command, known),
     };
     found.retain(|it| it.starts_with(last));
@@ -63,13 +78,14 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
     output::print(&(found.join("\n") + "\n"))
 }
 
-/// Returns the subcommand typed so far and the kind of word expected next.
+/// Returns the subcommand typed so far, the kind of word expected next, and the first positional
+/// argument.
 fn classify<'a>(
     command: &'a Command,
-    typed: &[String],
+    typed: &'a [String],
     last: &str,
-) -> (&'a Command, CompletionKind<'a>) {
-    let (mut command, mut flag, mut positionals) = (command, None, 0_usize);
+) -> (&'a Command, CompletionKind<'a>, Option<&'a str>) {
+    let (mut command, mut flag, mut positionals) = (command, None, Vec::new());
     for word in typed {
         if flag.take().is_some() {
             continue;
@@ -79,21 +95,21 @@ fn classify<'a>(
             flag = command.get_arguments().find(|it| matches_flag(it, word));
             flag = flag.filter(takes_value);
         } else if let Some(next) = command.find_subcommand(word) {
-            (command, positionals) = (next, 0);
+            (command, positionals) = (next, Vec::new());
         } else {
-            positionals = positionals.saturating_add(1);
+            positionals.push(word.as_str());
         }
     }
     let kind = match flag {
         Some(flag) => CompletionKind::Value(flag),
         None if last.starts_with('-') => CompletionKind::Flag,
         None if command.has_subcommands() => CompletionKind::Subcommand,
-        None => match command.get_positionals().nth(positionals) {
+        None => match command.get_positionals().nth(positionals.len()) {
             Some(argument) => CompletionKind::Value(argument),
             None => CompletionKind::Nothing,
         },
     };
-    (command, kind)
+    (command, kind, positionals.first().copied())
 }
 
 fn matches_flag(arg: &Arg, word: &str) -> bool {
@@ -132,25 +148,32 @@ fn static_candidates(command: &Command, kind: CompletionKind<'_>) -> Vec<String>
 }
 
 /// Returns candidates from the kubeconfig or the cluster. Empty if they cannot be read in time.
-fn names(arg: &Arg, typed: &[String]) -> Vec<String> {
+fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> Vec<String> {
     if arg.get_id() == "context" {
         let contexts = Kubeconfig::read().map(|it| it.contexts).unwrap_or_default();
         return contexts.into_iter().map(|it| it.name).collect();
     }
-    let is_namespace = arg.get_id() == "namespace";
     let names = arg.get_value_names().unwrap_or_default();
-    let is_key = names.iter().any(|it| it.as_str() == "KEY");
+    let lookup = match (arg.get_id().as_str(), key) {
+        ("namespace", _) => Lookup::Namespaces,
+        ("slot_names", Some(key)) => Lookup::SlotNames {
+            key,
+            only_paused: command.get_name() == "resume",
+        },
+        _ if names.iter().any(|it| it.as_str() == "KEY") => Lookup::Keys,
+        _ => return Vec::new(),
+    };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let (true, Ok(runtime)) = (is_namespace || is_key, runtime) else {
+    let Ok(runtime) = runtime else {
         return Vec::new();
     };
     let Ok(TypedScope { scope }) = TypedScope::try_parse_from(scope_flags(typed)) else {
         return Vec::new();
     };
     let read = runtime.block_on(async {
-        let read = tokio::time::timeout(TIMEOUT, list_names(&scope, is_namespace));
+        let read = tokio::time::timeout(TIMEOUT, list_names(&scope, lookup));
         read.await.ok()?.ok()
     });
     read.unwrap_or_default()
@@ -173,10 +196,13 @@ fn scope_flags(typed: &[String]) -> Vec<&str> {
     flags
 }
 
-/// Lists all namespaces, or the limits and locks in the current one.
-async fn list_names(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, CliError> {
+/// Lists all namespaces, the limits and locks in the current one, or the slot names of a limit.
+async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, CliError> {
     let server = scope.open().await?;
-    if is_namespace {
+    if let Lookup::SlotNames { key, only_paused } = lookup {
+        return list_slot_names(&server, key, only_paused).await;
+    }
+    if lookup == Lookup::Namespaces {
         let api: Api<k8s_openapi::api::core::v1::Namespace> = Api::all(server.client);
         let found = list_all(&api, "namespaces", |_| true).await?;
         return Ok(found
@@ -186,6 +212,29 @@ async fn list_names(scope: &Scope, is_namespace: bool) -> Result<Vec<String>, Cl
     }
     let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
     Ok(found.iter().map(|it| it.key.short()).collect())
+}
+
+async fn list_slot_names(
+    server: &Server,
+    key: &str,
+    only_paused: bool,
+) -> Result<Vec<String>, CliError> {
+    let key = target::parse(key, false, &server.namespace)?;
+    let own = limits::find(server, &key).await?;
+    let (object, worker) = match (family::family(server, &key, own.as_ref()).await?, own) {
+        (Some(family), _) => (family.object, Some(family.worker.to_string())),
+        (None, Some(own)) => (own, None),
+        (None, None) => return Ok(Vec::new()),
+    };
+    let limit = translate::limit(key.kind, object);
+    if !only_paused {
+        return Ok(named_slots::listed(&limit));
+    }
+    let paused = named_slots::paused(&limit).into_iter();
+    Ok(paused
+        .filter(|it| it.worker == worker)
+        .map(|it| it.name)
+        .collect())
 }
 
 #[cfg(test)]
@@ -201,10 +250,10 @@ mod tests {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, typed) = words.split_last().unwrap();
         match classify(&command, typed, last) {
-            (_, CompletionKind::Value(arg)) if arg.get_possible_values().is_empty() => {
+            (_, CompletionKind::Value(arg), _) if arg.get_possible_values().is_empty() => {
                 vec![format!("<{}>", arg.get_id())]
             }
-            (command, kind) => static_candidates(command, kind),
+            (command, kind, _) => static_candidates(command, kind),
         }
     }
 
@@ -231,6 +280,7 @@ mod tests {
             ("get --namespace=team ", "<key>"),
             ("get gpu --context ", "<context>"),
             ("set slots ", "<key>"),
+            ("pause gpu --name ", "<slot_names>"),
             ("limits -o ", "table json yaml"),
             ("limits ", ""),
         ] {

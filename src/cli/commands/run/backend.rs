@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use kube::Config;
 use tokio::sync::{Mutex, OnceCell};
 
-use super::acquire_error;
 use super::held::{Held, RELEASE_TIMEOUT};
 use super::progress::INITIAL_DELAY;
 use super::request_args::{ValidatedRequest, key};
 use super::warnings::{self, Warn};
+use super::{acquire_error, name_variables};
 use crate::api::request::{Amount, Mention, MentionKind};
 use crate::cli::args::target;
 use crate::cli::args::{Scope, Server};
@@ -136,8 +136,12 @@ impl Backend {
                         lease.as_secs()
                     ));
                 }
+                // On failure, dropping the guard releases the slots, and `close` waits for that.
+                let name_variables =
+                    name_variables::build(&ask.mentions, &slots.names_by_segment())?;
                 Ok(Held {
                     slots,
+                    name_variables,
                     namespace: self.namespace().to_owned(),
                     granted: Arc::clone(&self.granted),
                 })

@@ -39,10 +39,10 @@ pub(super) struct Guardian {
 
 impl Guardian {
     /// Spawns a guardian, which spawns the command. If this process exits, the guardian terminates
-    /// the command.
+    /// the command. Variables in `environment` that have no value are unset.
     pub(super) fn start(
         request: &SpawnRequest,
-        environment: &[(&str, String)],
+        environment: &[(&str, Option<String>)],
     ) -> io::Result<Self> {
         let (control, mut input) = io::pipe()?;
         let (output, events) = io::pipe()?;
@@ -84,17 +84,23 @@ impl Guardian {
 fn spawn(
     control: &PipeReader,
     events: &PipeWriter,
-    environment: &[(&str, String)],
+    environment: &[(&str, Option<String>)],
 ) -> io::Result<Child> {
     // Pass the pipes by descriptor number, since stdin and stdout belong to the command.
     fcntl(control, FcntlArg::F_SETFD(FdFlag::empty()))?;
     fcntl(events, FcntlArg::F_SETFD(FdFlag::empty()))?;
-    current_exe_command()
+    let mut command = current_exe_command();
+    for (name, value) in environment {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command
         .arg0(PROGRAM)
         .arg(NAME)
         .arg(control.as_raw_fd().to_string())
         .arg(events.as_raw_fd().to_string())
-        .envs(environment.iter().map(|(name, value)| (name, value)))
         .spawn()
 }
 

@@ -1,12 +1,14 @@
 //! The slots held by `sluice run`, `lock` and `acquire`: a wrapper around the SDK's guard that
 //! derives tokens and deadlines for the command and its guardian.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::clock;
 use super::deadlines::Deadlines;
+use super::name_variables::NameVariables;
 use super::signals::Signals;
 use crate::client::{Slots, Token};
 
@@ -24,6 +26,8 @@ pub(in crate::cli) struct Held {
     pub(in crate::cli) slots: Slots,
     /// Namespace of the claim.
     pub(super) namespace: String,
+    /// The environment variables for the slot names.
+    pub(in crate::cli) name_variables: NameVariables,
     /// Whether slots are held, in which case closing the client waits longer for their release.
     pub(super) granted: Arc<AtomicBool>,
 }
@@ -38,6 +42,14 @@ impl Held {
     /// command's environment.
     pub(in crate::cli) fn tokens(&self, locks: bool) -> String {
         format_tokens(&self.slots.tokens(), &self.namespace, locks)
+    }
+
+    /// Returns the slot names of each named limit, with the same keys as [`Self::tokens`].
+    pub(in crate::cli) fn slot_names(&self) -> BTreeMap<String, Vec<String>> {
+        let limits = self.slots.tokens().into_iter().filter(|it| !it.lock);
+        let keys = limits.map(|it| display_key(&it, &self.namespace));
+        keys.filter_map(|key| self.slots.names(&key).ok().map(|names| (key, names)))
+            .collect()
     }
 
     /// Returns the command's deadlines under the current lease.
@@ -78,14 +90,18 @@ impl Held {
     }
 }
 
-/// Formats tokens as `db=1795255800000042,licences/matlab=7`. Keys outside the `own` namespace are
-/// qualified.
+/// Returns the key of a token, qualified if it is outside the `own` namespace.
+fn display_key(token: &Token, own: &str) -> String {
+    match token.namespace == own {
+        true => token.key.clone(),
+        false => format!("{}/{}", token.namespace, token.key),
+    }
+}
+
+/// Formats tokens as `db=1795255800000042,licences/matlab=7`.
 fn format_tokens(tokens: &[Token], own: &str, locks: bool) -> String {
     let of_kind = tokens.iter().filter(|it| it.lock == locks);
-    let entries = of_kind.map(|it| match it.namespace == own {
-        true => format!("{}={}", it.key, it.token),
-        false => format!("{}/{}={}", it.namespace, it.key, it.token),
-    });
+    let entries = of_kind.map(|it| format!("{}={}", display_key(it, own), it.token));
     entries.collect::<Vec<_>>().join(",")
 }
 

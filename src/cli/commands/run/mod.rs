@@ -4,6 +4,7 @@
 //!   warnings about ineffective options.
 //! - [`backend`], [`held`], [`acquire_error`]: the SDK adapter, the held slots, and acquisition
 //!   errors.
+//! - [`name_variables`]: the environment variables with the granted slot names.
 //! - [`supervise`], [`survivors`]: supervision of the running command, and of processes that
 //!   outlive it.
 //! - [`guardian`], [`guardian_main`], [`ipc`]: the watchdog process that spawns the command,
@@ -27,6 +28,7 @@ pub(in crate::cli) mod guardian;
 pub(in crate::cli) mod guardian_main;
 pub(in crate::cli) mod held;
 pub(in crate::cli) mod ipc;
+pub(in crate::cli) mod name_variables;
 pub(in crate::cli) mod platform;
 pub(in crate::cli) mod processes;
 pub(in crate::cli) mod progress;
@@ -78,6 +80,12 @@ Examples:
   sluice run --slots licences/matlab --holder 'nightly report' -- ./report.sh
   sluice run --slots build --worker worker-1 --timeout 0 -- make
   sluice run --slots db --pod -- ./serve    # hold the slots for the lifetime of the pod
+  sluice run --slots staging -- sh -c './e2e.sh \"${{SLUICE_SLOT_NAMES_STAGING:?}}\"'
+
+For each named limit, CMD receives its slot names as a comma-separated list in
+SLUICE_SLOT_NAMES_<SEGMENT>. SEGMENT is the first segment of the key in upper case, with _ for - and
+. characters: SLUICE_SLOT_NAMES_GPU for gpu:worker-1. If a requested limit grants no names, its
+variable is unset.
 
 {ENVIRONMENT}
 

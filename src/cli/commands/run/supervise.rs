@@ -108,11 +108,13 @@ impl Supervisor {
         };
         // If the guardian is killed, this process adopts its descendants.
         processes::adopt_orphans();
-        let environment = [
-            ("SLUICE_TOKENS", held.tokens(false)),
-            ("SLUICE_LOCK_TOKENS", held.tokens(true)),
-            ("SLUICE_CLAIM", held.claim()),
+        let mut environment = vec![
+            ("SLUICE_TOKENS", Some(held.tokens(false))),
+            ("SLUICE_LOCK_TOKENS", Some(held.tokens(true))),
+            ("SLUICE_CLAIM", Some(held.claim())),
         ];
+        let names = held.name_variables.iter();
+        environment.extend(names.map(|(name, value)| (name.as_str(), value.clone())));
         let guardian = Guardian::start(&request, &environment).map_err(|source| {
             let reason = format!("failed to start the command: {source}; nothing was run");
             with_exit_code(exit::FAILED, reason)

@@ -10,7 +10,7 @@ use ratatui::widgets::{Paragraph, Row, Table, TableState, Wrap};
 use super::columns;
 use crate::cli::live::limit_row::LiveLimitRow;
 use crate::cli::live::request_row::RequestRow;
-use crate::cli::live::views::{Route, View};
+use crate::cli::live::views::{Limit, Route, View};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::printable;
 use crate::cli::query::explain::Explanation;
@@ -179,7 +179,10 @@ impl Screen {
             .wrap(Wrap { trim: true });
         let width = frame.area().width;
         let lines: usize = self.warnings.iter().map(|it| lines(it, width)).sum();
-        let problems = self.problems();
+        let problems = match &self.view {
+            Some(View::Limit(limit)) => name_lines(limit),
+            _ => self.problems(),
+        };
         let heights = [
             Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX)),
             Constraint::Length(1),
@@ -191,8 +194,7 @@ impl Screen {
         let bold = Style::new().add_modifier(Modifier::BOLD);
         frame.render_widget(warnings, first);
         frame.render_widget(Text::styled(self.title(), bold), head);
-        let red = Style::new().fg(Color::Red);
-        frame.render_widget(Paragraph::new(problems.join("\n")).style(red), problem_area);
+        frame.render_widget(Paragraph::new(problems), problem_area);
         let mut state = TableState::new();
         match &self.view {
             Some(View::Why(detail)) => {
@@ -218,13 +220,13 @@ impl Screen {
     }
 
     /// Returns one line per problem that needs user action.
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self) -> Vec<Text<'static>> {
         let Some(View::All(all)) = &self.view else {
             return Vec::new();
         };
         let lines = all.trouble.iter().take(PROBLEMS_MAX);
         let lines = lines.map(|it| printable(&format!("{}: {}", it.who, it.message)));
-        lines.collect()
+        lines.map(|it| Text::styled(it, Color::Red)).collect()
     }
 
     fn title(&self) -> String {
@@ -349,7 +351,10 @@ impl Screen {
             1 => it.short(),
             count => format!("{} and {} more", it.short(), count.saturating_sub(1)),
         };
-        let slots = it.slots.map(|it| it.to_string());
+        let slots = it.slots.map(|slots| match &it.slot_names {
+            Some(names) => format!("{slots} ({names})"),
+            None => slots.to_string(),
+        });
         let detail = it.message.as_ref().or(it.note.as_ref());
         [
             position.to_owned(),
@@ -367,6 +372,29 @@ impl Screen {
             .map(|it| format::age(self.now, it.0))
             .unwrap_or_default()
     }
+}
+
+/// Returns the lines that describe the slot names of a limit. Empty for an unnamed limit.
+fn name_lines(limit: &Limit) -> Vec<Text<'static>> {
+    let paused = limit.paused_names.iter().take(PROBLEMS_MAX);
+    let mut notable: Vec<String> = paused
+        .map(|it| format!("paused: {}", it.describe()))
+        .collect();
+    let omitted = limit.paused_names.len().saturating_sub(PROBLEMS_MAX);
+    if omitted > 0 {
+        notable.push(format!(
+            "paused: {omitted} more; run `sluice holders` to list them"
+        ));
+    }
+    notable.extend(limit.name_notes.iter().take(PROBLEMS_MAX).cloned());
+    let names = limit
+        .slot_names
+        .iter()
+        .map(|it| Text::raw(format!("names: {it}")));
+    let notable = notable
+        .iter()
+        .map(|it| Text::styled(printable(it), Color::Yellow));
+    names.chain(notable).collect()
 }
 
 /// Returns an upper bound on the number of lines of `text` when wrapped at `width`.

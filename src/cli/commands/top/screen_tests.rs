@@ -125,3 +125,23 @@ fn a_search_shows_what_it_finds_while_it_is_typed() {
     let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
     assert_eq!(screen.press(interrupt), KeyAction::Quit);
 }
+
+#[test]
+fn named_limit_shows_holder_names_and_escaped_pause_reasons() {
+    let spec = json!({"slots": 2, "slotNames": ["amber", "birch"], "pausedNames": {"birch": "disk\nfull"}});
+    let staging = fixtures::named_limit("staging", spec, &[("a", &["amber"])]);
+    let snapshot = fixtures::live_snapshot(&[staging], &[]);
+    let mut screen = Screen::new(None);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    assert!(render(&screen)[2].ends_with("1 name paused"));
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let lines = render(&screen);
+    assert_eq!(
+        lines[1..3],
+        ["names: amber, birch", r"paused: birch (disk\nfull)"]
+    );
+    assert_eq!(
+        words(&lines[4]),
+        ["holds", "team", "a", "1", "(amber)", "10m"]
+    );
+}

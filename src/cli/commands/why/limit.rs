@@ -10,7 +10,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::printable;
 use crate::cli::output::{self, Output};
-use crate::cli::query::{limits, rows, unhealthy};
+use crate::cli::query::{limits, named_slots, rows, unhealthy};
 use crate::ledger::{LimitKey, Micros, Reason};
 
 /// The output for a limit or lock.
@@ -35,6 +35,7 @@ pub(super) async fn run(server: &Server, key: &LimitKey, output: &Output) -> Res
         let pods = format::counted(report.unread, "holder pod");
         notes.push(format!("failed to read {pods}; check your permissions"));
     }
+    notes.extend(named_slots::notes(&limit));
     let row = rows::limit(&limit);
     let holders = format::counted(rows::entries(&limit).count(), "holder");
     let mut lines = vec![format!("{holders}, {} waiting", row.waiting)];

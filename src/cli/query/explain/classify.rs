@@ -8,8 +8,8 @@ use crate::cli::output::format;
 use crate::cli::query::controller_health::{ControllerHealth, unserved_message};
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::request_status::{request_status, unreadable_limit};
-use crate::cli::query::rows;
 use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::{named_slots, rows};
 use crate::ledger::{
     Amount, ClaimView, HolderKind, Lease, LimitKey, LimitObject, Mode, NO_PODS, Parsed, Reason,
     ReleasePolicy, RequestStatus, Uid,
@@ -255,9 +255,13 @@ fn holds(key: &LimitKey, lease: &Lease) -> String {
         Amount::Shared => format!("{key} in shared mode"),
         Amount::Exclusive => format!("{key} exclusively"),
     };
+    let names = match named_slots::held(lease).as_slice() {
+        [] => String::new(),
+        names => format!(" ({})", named_slots::summary(names)),
+    };
     let since = format::time(lease.granted_at);
     format!(
-        "it has held {amount} since {since}, token {}",
+        "it has held {amount}{names} since {since}, token {}",
         lease.token.0
     )
 }

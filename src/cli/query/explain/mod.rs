@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::request::{self, RequestInfo};
 use super::snapshot::Snapshot;
-use super::{rows, suggest};
+use super::{named_slots, rows, suggest};
 use crate::cli::output::format;
 use crate::cli::output::table::Tone;
 use crate::ledger::{Amount, Ask, LimitKey, LimitKind, Micros, Reason, RequestPhase};
@@ -101,6 +101,9 @@ pub(in crate::cli) struct LimitDetail {
     /// Number of slots held or requested. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) slots: Option<u32>,
+    /// Names of the slots held. Only for a named limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) slot_names: Vec<String>,
     /// `exclusive` or `shared`. Only for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) mode: Option<String>,
@@ -180,6 +183,7 @@ fn limit_details(pod: &RequestInfo, snapshot: &Snapshot) -> Vec<LimitDetail> {
             namespace: key.namespace.to_string(),
             key: key.text(),
             slots,
+            slot_names: lease.map(named_slots::held).unwrap_or_default(),
             mode,
             held: lease.is_some(),
             token: lease.map(|it| it.token.0),

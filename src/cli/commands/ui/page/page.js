@@ -69,8 +69,8 @@ const link = it => `#/${it.kind}/${path(it)}`;
 const named = it => [h("span.faint", {}, `${it.namespace}/`), it.key ?? it.name];
 const command = text => h("span.command", {}, h("code", {}, text), h("button", { type: "button", "data-copy": text, "aria-label": `Copy: ${text}` }, "Copy"));
 
-/** Text in which commands between backticks can be copied, and times are those of this place. */
-const prose = text => text.split(/(`[^`]+`|\d{4}-\d\d-\d\dT[\d:]+Z)/).map((part, at) => at % 2 === 0 ? part
+/** Text in which commands between backticks can be copied, and times are those of this place. A user's text, quoted as ("..."), stays as it is. */
+const prose = text => text.split(/(\("(?:[^"\\]|\\.)*"\)|`[^`]+`|\d{4}-\d\d-\d\dT[\d:]+Z)/).map((part, at) => at % 2 === 0 || part[0] === "(" ? part
   : part[0] === "`" ? command(part.slice(1, -1)) : new Date(part).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }));
 
 // ---- pictures; the same numbers stand beside them as text
@@ -191,14 +191,26 @@ function past(it) {
       h("span.axis", {}, h("span", {}, `${duration(length)} ago`), h("span", {}, "now"))));
 }
 
-const holders = (title, people) => table(title, "people", ["Who", ">Slots", ">For"],
-  people.map(it => h("tr", { "data-key": link(it) }, who(it), h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)))));
+function holders(title, people) {
+  const hasNames = people.some(it => it.slotNames);
+  return table(title, "people", ["Who", hasNames && "Slot name", ">Slots", ">For"].filter(Boolean),
+    people.map(it => h("tr", { "data-key": link(it) }, who(it), hasNames && h("td.slot-names", {}, it.slotNames ?? "–"),
+      h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)))));
+}
+
+/** The slot names of a limit. A pause reason is a user's text, so it must not pass through `prose`. */
+function slotNames(it) {
+  const label = it => it.worker ? `${it.worker}:${it.name}` : it.name;
+  const row = it => h("tr", { "data-key": label(it) }, h("th", { scope: "row" }, label(it)), h("td", {}, it.reason));
+  return it.slotNames && h("div.slot-names", { "data-key": "names" }, h("p", {}, `Slot names: ${it.slotNames}`), it.nameNotes.map(note => h("p", {}, prose(note))),
+    it.pausedNames.length > 0 && table("Paused names", "paused", ["Slot name", "Reason"], it.pausedNames.map(row)));
+}
 
 function limit(it) {
   const waiter = it => h("tr", { "data-key": link(it) }, h("td.place", {}, it.place ?? "–"), who(it),
     h("td.number", {}, it.slots ?? it.mode), h("td.number", {}, age(it.since)));
   return [path(it),
-    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), limitTable("Workers", "quiet", it.workers),
+    h("h1", {}, named(it)), it.state && h("p", { class: it.tone }, it.state, it.message && [": ", prose(it.message)]), past(it), slotNames(it), limitTable("Workers", "quiet", it.workers),
     h("div.columns", { "data-key": "columns" },
       holders("Holding", it.holders),
       table("Waiting", "people.queue", ["Place", "Who", ">Slots", ">For"], it.queue.map(waiter))),
@@ -207,7 +219,7 @@ function limit(it) {
 
 function why(it) {
   const share = it => h("tr", { "data-key": path(it) },
-    h("th", { scope: "row" }, h("a", { href: link(it) }, named(it))), h("td.number", {}, it.slots ?? it.mode),
+    h("th", { scope: "row" }, h("a", { href: link(it) }, named(it)), it.slotNames && h("span.name.slot-names", {}, it.slotNames.join(", "))), h("td.number", {}, it.slots ?? it.mode),
     use({ ...it, slots: it.of }), h("td.number", {}, it.held ? "held" : it.position ?? "–"));
   const answer = `${it.kind === "SlotClaim" ? "claim" : it.kind.toLowerCase()} ${path(it)} ${it.how}: ${it.reason}\n${it.message}`;
   const sentence = text => `${text[0].toUpperCase()}${text.slice(1)}. `;
