@@ -10,6 +10,8 @@ mod kubeconfig;
 mod live;
 mod log;
 mod lost;
+mod named_slots;
+mod named_slots_page;
 mod no_controller;
 mod no_overlap;
 mod options;

@@ -1,0 +1,129 @@
+//! Runs the commands and applies the manifests in docs/named-slots.md, and checks that they behave
+//! as documented.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+use sluice::api::names;
+
+use crate::support::{PodFacts as _, Shell, World, commands, text_of};
+
+const PAGE: &str = "docs/named-slots.md";
+const ENVIRONMENTS: [&str; 3] = ["amber", "birch", "cedar"];
+
+/// Returns the page's manifests: a Job, a pod and a Deployment.
+fn manifests() -> [String; 3] {
+    let page = text_of(PAGE);
+    let blocks = page.split("```yaml\n").skip(1);
+    let blocks = blocks.map(|rest| rest.split("```").next().unwrap().to_owned());
+    blocks.collect::<Vec<_>>().try_into().unwrap()
+}
+
+/// Applies a manifest with the gate and label that admission would add. The shared control plane
+/// has no admission policies.
+async fn apply_gated(world: &World, manifest: &str) {
+    let mut object: Value = serde_yaml::from_str(manifest).unwrap();
+    let pod = match object["kind"] == "Pod" {
+        true => &mut object,
+        false => &mut object["spec"]["template"],
+    };
+    pod["metadata"]["labels"][names::MANAGED] = names::MANAGED_VALUE.into();
+    pod["spec"]["schedulingGates"] = json!([{"name": names::GATE}]);
+    world.apply_json(object).await;
+}
+
+/// Resolves a variable that refers to an annotation, as a kubelet would.
+fn variable(pod: &Pod, name: &str) -> Option<String> {
+    let variables = pod.spec.as_ref()?.containers[0].env.as_ref()?;
+    let source = variables.iter().find(|it| it.name == name)?;
+    let path = &source.value_from.as_ref()?.field_ref.as_ref()?.field_path;
+    let key = path.strip_prefix("metadata.annotations['")?;
+    pod.annotation(key.strip_suffix("']")?).map(str::to_owned)
+}
+
+/// Waits until `count` live pods have a value for this variable, and returns the distinct values.
+async fn values_of(world: &World, name: &str, count: usize) -> BTreeSet<String> {
+    let values = async || -> Vec<String> {
+        let pods = world.all_pods().await;
+        let live = pods.iter().filter(|pod| !pod.is_terminal());
+        live.filter_map(|pod| variable(pod, name)).collect()
+    };
+    let what = format!("{count} pods to have a value for {name}");
+    world
+        .eventually(&what, async || values().await.len() == count)
+        .await;
+    values().await.into_iter().collect()
+}
+
+/// Types the page's commands in order.
+struct Reader {
+    shell: Shell,
+    lines: std::vec::IntoIter<String>,
+}
+
+impl Reader {
+    /// Runs the commands up to and including the next one with this prefix, and returns its output.
+    async fn run_through(&mut self, prefix: &str) -> String {
+        for line in self.lines.by_ref() {
+            let output = self.shell.run(&line).await;
+            if line.starts_with(prefix) {
+                return output;
+            }
+        }
+        panic!("{PAGE} has no further command that starts with `{prefix}`");
+    }
+}
+
+#[tokio::test]
+async fn examples_work_as_documented() {
+    let world = World::new("cli-named-page").await;
+    let shell = Shell::open(world.plane(), world.namespace()).await;
+    shell.install("run-tests", "echo $1");
+    shell.install("train", "echo $CUDA_VISIBLE_DEVICES");
+    let lines = commands(PAGE).into_iter();
+    let mut reader = Reader { shell, lines };
+    let [job, pod, deployment] = manifests();
+
+    let environment = reader.run_through("sluice run --slots staging").await;
+    assert!(ENVIRONMENTS.contains(&environment.trim()), "{environment}");
+    apply_gated(&world, &job).await;
+    world.used("staging", 3, 9).await;
+    let environments = values_of(&world, "ENVIRONMENT", 3).await;
+    assert_eq!(environments, ENVIRONMENTS.map(str::to_owned).into());
+
+    assert_eq!(reader.run_through("sluice run --slots gpu").await, "0,1\n");
+    apply_gated(&world, &pod).await;
+    let devices = values_of(&world, "CUDA_VISIBLE_DEVICES", 1).await;
+    assert_eq!(devices, ["2,3".to_owned()].into());
+
+    reader.run_through("sluice create node-id").await;
+    apply_gated(&world, &deployment).await;
+    assert_eq!(values_of(&world, "NODE_ID", 3).await.len(), 3);
+    // The spare name lets a rolling update finish.
+    let rollout = "kubectl rollout restart deploy/ids && kubectl rollout status deploy/ids";
+    reader.shell.run(&format!("{rollout} --timeout=60s")).await;
+    assert_eq!(values_of(&world, "NODE_ID", 3).await.len(), 3);
+
+    let holders = reader.run_through("sluice holders").await;
+    for expected in ENVIRONMENTS.into_iter().chain(["disk full"]) {
+        assert!(holders.contains(expected), "{holders}");
+    }
+    reader.run_through("sluice set slots").await;
+    assert_eq!(reader.lines.next(), None);
+    let (staging, gpu) = tokio::join!(world.limit_now("staging"), world.limit_now("gpu"));
+    assert_eq!(staging.spec()["slots"], 2);
+    assert_eq!(staging.spec()["slotNames"][3], "dune");
+    assert_eq!(staging.spec()["pausedNames"]["birch"], Value::Null);
+    assert_eq!(gpu.spec()["pausedNames"]["worker-1:2"], "ECC errors");
+    // The holder of the retired name keeps it.
+    assert_eq!(values_of(&world, "ENVIRONMENT", 3).await, environments);
+    world.finish().await;
+}
+
+/// `tests/e2e` runs the example file on real nodes, which also covers the page's volume.
+#[test]
+fn example_file_contains_the_documented_job() {
+    let [job, ..] = manifests();
+    assert!(text_of("examples/named-slots.yaml").ends_with(&job));
+}
