@@ -1,11 +1,11 @@
-//! Demonstrates limits, a family and a lock on a real control plane: `cargo run --example demo`.
+//! Demonstrates limits, named slots, a family and a lock on a real control plane:
+//! `cargo run --example demo`.
 //!
 //! Starts etcd, kube-apiserver and kube-scheduler (the first run builds them from source, which
-//! takes minutes), applies `install.yaml` and `examples/limits.yaml`, and runs the pods of
-//! `examples/job.yaml` and `examples/demo/jobs.yaml` with a live progress display. If stdout is not
-//! a terminal, prints one line per change instead. Finally, checks the full write history in etcd
-//! and prints a summary. Exits with an error if a limit was ever exceeded, or if any pod did not
-//! succeed in time.
+//! takes minutes), applies `install.yaml` and the example limits, and runs the pods of the example
+//! Jobs with a live progress display. If stdout is not a terminal, prints one line per change
+//! instead. Finally, checks the full write history in etcd and prints a summary. Exits with an
+//! error if a limit was ever exceeded or a name shared, or if any pod did not succeed in time.
 //!
 //! `record.py` in this directory records a run as `docs/demo.svg`.
 //!
@@ -30,6 +30,14 @@ use stage::Stage;
 /// Any error aborts the demo with a message.
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
+/// The manifests with limits and locks.
+const LIMITS: [&str; 2] = ["examples/limits.yaml", "examples/named-slots.yaml"];
+/// The manifests with Jobs.
+const JOBS: [&str; 3] = [
+    "examples/job.yaml",
+    "examples/demo/jobs.yaml",
+    "examples/named-slots.yaml",
+];
 /// How long each pod runs.
 const RUN_FOR: &str = "1800ms";
 /// Timeout for all pods to finish. They normally take about 20 seconds.
@@ -67,14 +75,15 @@ async fn run() -> Result<()> {
     // Run with only the permissions of the controller's ServiceAccount.
     let kubeconfig = stage.controller_kubeconfig().await?;
     let running = tokio::spawn(async move { run_controller(&kubeconfig, stopped).await });
-    println!("Creating limits and a lock: examples/limits.yaml.");
-    stage.apply("examples/limits.yaml").await?;
+    println!("Creating limits and a lock: {}.", LIMITS.join(", "));
+    for path in LIMITS {
+        stage.apply(path).await?;
+    }
     let before = stage.plane.api_requests().await?;
     let page = page::open(&stage)?;
     println!("Web UI (while the demo runs): {}", page.link);
-    println!("Creating the pods of examples/job.yaml and examples/demo/jobs.yaml.\n");
-    let jobs = ["examples/job.yaml", "examples/demo/jobs.yaml"];
-    let pods = stage.create_pods(&jobs, RUN_FOR).await?;
+    println!("Creating pods: {}.\n", JOBS.join(", "));
+    let pods = stage.create_pods(&JOBS, RUN_FOR).await?;
 
     watch_them_run(&stage, pods).await?;
 

@@ -14,6 +14,8 @@ const FAILED: (&str, char) = ("31", '×');
 /// Width of the progress bar: the number of pods in the largest Job.
 const BAR_WIDTH: usize = 24;
 const NAME_WIDTH: usize = 16;
+/// Width of the name of a pod that holds a named slot.
+const POD_WIDTH: usize = 9;
 
 /// The display state, including the last rows printed.
 pub(super) struct Picture {
@@ -49,6 +51,9 @@ impl Picture {
         )];
         for (key, row) in &snapshot.rows {
             lines.push(format!("  {key:NAME_WIDTH$}{}  {}", bar(row), figures(row)));
+            if !row.names.is_empty() {
+                lines.push(format!("  {:NAME_WIDTH$}{}", "", holders(row)));
+            }
         }
         let mut out = io::stdout().lock();
         // Move the cursor to the top of the previous frame. Each line is cleared before it is
@@ -68,7 +73,8 @@ impl Picture {
         for (key, row) in &snapshot.rows {
             if self.last.get(key) != Some(row) {
                 let seconds = elapsed.as_secs_f64();
-                writeln!(out, "{seconds:5.1} s  {key:NAME_WIDTH$}{}", figures(row))?;
+                let line = format!("{key:NAME_WIDTH$}{}  {}", figures(row), holders(row));
+                writeln!(out, "{seconds:5.1} s  {}", line.trim_end())?;
             }
         }
         self.last.clone_from(&snapshot.rows);
@@ -101,6 +107,14 @@ fn legend() -> String {
     [(DONE, "done"), (RUNNING, "running"), (WAITING, "waiting")]
         .map(|(style, word)| format!("{} {word}", painted(style, 1)))
         .join("  ")
+}
+
+/// Formats each slot name with its holder. Returns an empty string for an unnamed limit.
+fn holders(row: &Row) -> String {
+    let format = |(name, pod): (&String, &Option<String>)| {
+        format!("{name}: {:POD_WIDTH$}", pod.as_deref().unwrap_or("free"))
+    };
+    row.names.iter().map(format).collect::<Vec<_>>().join("  ")
 }
 
 /// Formats the counts of a row. Together with the bar, they fit in 80 columns.

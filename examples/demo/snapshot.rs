@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use sluice::api::{ConcurrencyLimit, Key, Lock, names};
+use sluice::api::{ConcurrencyLimit, Key, Lock, names, slot_names};
 
 use super::Result;
 use super::stage::Stage;
@@ -30,6 +30,8 @@ pub(super) struct Row {
     pub(super) running: usize,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
+    /// The limit's slot names, each with the running pod whose annotation contains it.
+    pub(super) names: BTreeMap<String, Option<String>>,
 }
 
 impl Snapshot {
@@ -42,6 +44,12 @@ impl Snapshot {
             if limit.spec.per_worker.is_none() {
                 let row = snapshot.row(key_of(&limit.name_any()));
                 row.slots = limit.spec.slots;
+                row.names = limit
+                    .spec
+                    .slot_names
+                    .into_iter()
+                    .map(|name| (name, None))
+                    .collect();
                 row.held = limit.status.map_or(0, |status| status.ledger.in_use);
             }
         }
@@ -52,7 +60,8 @@ impl Snapshot {
         }
         for pod in list::<Pod>(stage).await? {
             if let Some(key) = requested_key(&pod) {
-                snapshot.row(key).count(&pod);
+                let slot_name = pod.annotations().get(&slot_names::annotation_key(&key));
+                snapshot.row(key).count(&pod, slot_name);
             }
         }
         Ok(snapshot)
@@ -72,7 +81,7 @@ impl Snapshot {
 }
 
 impl Row {
-    fn count(&mut self, pod: &Pod) {
+    fn count(&mut self, pod: &Pod, slot_name: Option<&String>) {
         let gates = pod.spec.iter().flat_map(|spec| &spec.scheduling_gates);
         let gated = gates.flatten().any(|gate| gate.name == names::GATE);
         let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
@@ -80,7 +89,12 @@ impl Row {
             Some("Succeeded") => &mut self.succeeded,
             Some("Failed") => &mut self.failed,
             _ if gated => &mut self.waiting,
-            _ => &mut self.running,
+            _ => {
+                if let Some(name) = slot_name {
+                    self.names.insert(name.clone(), Some(pod.name_any()));
+                }
+                &mut self.running
+            }
         };
         *counter += 1;
     }

@@ -77,11 +77,12 @@ impl Stage {
             .await?)
     }
 
-    /// Applies every object in a file, like `kubectl apply --server-side -f`.
+    /// Applies the objects in a file, like `kubectl apply --server-side -f`. Jobs are left to
+    /// [`Stage::create_pods`].
     pub(super) async fn apply(&self, path: &str) -> Result<()> {
         let version = self.client.apiserver_version().await?;
         let minor = version.minor.trim_end_matches('+').parse().unwrap_or(0);
-        for object in read_manifests(path)? {
+        for object in read_manifests(path)?.into_iter().filter(|it| !is_job(it)) {
             let mut object: DynamicObject = serde_json::from_value(object)?;
             if let Some(types) = &mut object.types
                 && minor < SERVES_MUTATING_POLICIES
@@ -107,7 +108,7 @@ impl Stage {
         let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
         let mut created = 0;
         for path in paths {
-            for job in read_manifests(path)? {
+            for job in read_manifests(path)?.into_iter().filter(is_job) {
                 let mut pod = job["spec"]["template"].clone();
                 let name = job["metadata"]["name"].as_str().unwrap_or("pod");
                 pod["metadata"]["generateName"] = format!("{name}-").into();
@@ -180,6 +181,10 @@ impl Stage {
             .await
             .map_err(|_| "no pod was gated within one minute of installing Sluice".into())
     }
+}
+
+fn is_job(object: &Value) -> bool {
+    object["kind"] == "Job"
 }
 
 fn read_manifests(path: &str) -> Result<Vec<Value>> {

@@ -39,7 +39,7 @@ pub(super) async fn reach(stage: &Stage, before: &BTreeMap<RequestKind, u64>) ->
         return Err("the etcd history contains no grants, so nothing was checked".into());
     }
     let mut text = format!(
-        "Checked {} versions of limits, locks and pods in etcd: no limit was ever exceeded.\n",
+        "Checked {} versions of limits, locks and pods in etcd: no limit was ever exceeded, and no name was shared.\n",
         history.versions().len()
     );
     for (place, limit) in &summary.limits {
