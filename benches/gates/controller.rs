@@ -1,6 +1,6 @@
 //! The controller as a process of its own: the release binary, serving one namespace.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::process::Stdio;
 
@@ -66,11 +66,21 @@ impl Controller {
 
     /// Starts a controller with these flags.
     pub(super) fn launch(stage: &Stage, namespace: &str, flags: &[&str]) -> Result<Self> {
+        Self::launch_binary(&binary(), stage, namespace, flags)
+    }
+
+    /// Starts the controller in `binary` with these flags.
+    pub(super) fn launch_binary(
+        binary: &OsStr,
+        stage: &Stage,
+        namespace: &str,
+        flags: &[&str],
+    ) -> Result<Self> {
         let log = stage.directory().join(format!("sluice-{namespace}.log"));
         let log = File::options().create(true).append(true).open(log)?;
         let mut ports = Ports::new()?;
         let (metrics, health) = (ports.take()?, ports.take()?);
-        let process = Command::new(binary())
+        let process = Command::new(binary)
             .arg("controller")
             .arg(format!("--namespaces={namespace}"))
             .arg(format!("--metrics-addr=127.0.0.1:{metrics}"))

@@ -222,7 +222,7 @@ impl Bare {
 }
 
 /// Ends a pod as a kubelet would report it.
-async fn end(pods: &Api<Pod>, name: &str) -> Result<()> {
+pub(super) async fn end(pods: &Api<Pod>, name: &str) -> Result<()> {
     let status = json!({"status": {
         "phase": "Succeeded",
         "containerStatuses": [{

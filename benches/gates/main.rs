@@ -13,6 +13,8 @@
 //! | `j` | 100,000 pods and claims of a hostile tenant: memory, and how another tenant is served |
 //! | `k` | the page of `sluice ui` with 10,000 waiting pods and 1,000 limits, against a plain list of them |
 //! | `l` | what a status write of a limit costs the API server, with 1, 20 and 200 leases, against one without a schema |
+//! | `m` | gates per second and status writes of an unnamed limit, against the binary in `SLUICE_EARLIER_BINARY` |
+//! | `n` | the same for a limit with 200 names, against an unnamed one with 200 slots |
 //! | `f` | pods that have nothing to do with Sluice are created and changed, with its policies and without |
 //!
 //! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
@@ -25,6 +27,7 @@ mod floor;
 mod handoff;
 mod hostile;
 mod lease;
+mod names;
 mod observer;
 mod opening;
 mod page;
@@ -45,7 +48,9 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Parts of this benchmark; (e) is `cargo bench --bench ledger`.
-const PARTS: [&str; 11] = ["a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l"];
+const PARTS: [&str; 13] = [
+    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n",
+];
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -65,6 +70,8 @@ async fn main() -> ExitCode {
         "i" => scale::start(stage, report).await,
         "j" => hostile::run(stage, report).await,
         "k" => page::run(stage, report).await,
+        "m" => names::against_earlier_version(stage, report).await,
+        "n" => names::against_unnamed(stage, report).await,
         _ => statuses::run(stage, report).await,
     })
     .await

@@ -44,6 +44,13 @@ impl From<BenchPod> for String {
 
 impl Stage {
     pub(super) async fn set() -> Result<Self> {
+        Self::with_crds(all_crds()).await
+    }
+
+    /// Starts a control plane with these CRDs, which may be those of another version.
+    pub(super) async fn with_crds(
+        definitions: impl IntoIterator<Item = CustomResourceDefinition>,
+    ) -> Result<Self> {
         let options = Options::default()
             .without_scheduler()
             .without_controller_manager()
@@ -52,7 +59,7 @@ impl Stage {
         let client = plane.client();
         let stage = Self { plane, client };
         let crds = Api::<CustomResourceDefinition>::all(stage.client.clone());
-        for crd in all_crds() {
+        for crd in definitions {
             crds.create(&PostParams::default(), &crd).await?;
         }
         // A CRD is served a moment after it was created.

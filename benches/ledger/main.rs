@@ -22,6 +22,10 @@ const WAITERS: [usize; 4] = [100, 1_000, 10_000, 100_000];
 const FEW_SLOTS: usize = 10;
 /// Slots in the second part; as many as a status has room for.
 const MANY_SLOTS: usize = 1_000;
+/// Slots in the comparison of a named limit with an unnamed one.
+const NAMED_SLOTS: usize = 200;
+/// Waiting pods in that comparison.
+const NAMED_WAITERS: usize = 1_000;
 /// Decisions of one round; a multiple of the slots.
 const DECISIONS: usize = 2_000;
 /// Rounds for each number of waiting pods. The numbers take turns, so that a busy moment of the machine affects all alike.
@@ -35,12 +39,7 @@ fn main() {
         &mut report,
         "one end at a time, 10 slots",
         FEW_SLOTS,
-        |server| {
-            for _ in 0..DECISIONS {
-                server.arrive();
-                server.end_oldest_holder();
-            }
-        },
+        end_one_at_a_time,
     );
     measure(
         &mut report,
@@ -55,6 +54,7 @@ fn main() {
             }
         },
     );
+    named(&mut report);
     edit(&mut report);
     report.print();
 }
@@ -79,6 +79,35 @@ fn measure(report: &mut Report, what: &str, slots: usize, decide: impl Fn(&mut S
     let [fewest, .., most] = rates;
     let what = format!("(e) {what}: 100,000 waiters / 100");
     report.add(what, most / fewest, "", Goal::AtLeast(FLAT));
+}
+
+/// Compares a named limit with an unnamed one. Holders terminate one at a time, so every grant searches for the only free
+/// name, which is the worst case.
+fn named(report: &mut Report) {
+    let mut servers =
+        [Server::with_waiters, Server::with_names].map(|create| create(NAMED_WAITERS, NAMED_SLOTS));
+    let mut rates = [Vec::new(), Vec::new()];
+    for _ in 0..ROUNDS {
+        for (server, rates) in servers.iter_mut().zip(&mut rates) {
+            let before = server.time_in_ledger;
+            end_one_at_a_time(server);
+            rates.push(rate(DECISIONS, server.time_in_ledger - before));
+            assert_eq!(server.holders(), NAMED_SLOTS, "a slot is idle");
+        }
+    }
+    let [unnamed, named] = rates.map(median);
+    let mut report = report.about(format!("(e) one end at a time, {NAMED_SLOTS} slots: "));
+    report.note("decisions, unnamed", unnamed, "/s");
+    report.note("decisions, named", named, "/s");
+    report.note("named / unnamed", named / unnamed, "");
+}
+
+/// Runs one round in which holders terminate one at a time.
+fn end_one_at_a_time(server: &mut Server) {
+    for _ in 0..DECISIONS {
+        server.arrive();
+        server.end_oldest_holder();
+    }
 }
 
 /// Measures an edit of the limit. It affects every waiting pod, so its cost may grow with their number, and it has no goal.

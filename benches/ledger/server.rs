@@ -4,12 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sluice::ledger::bounds::STATUS_SCHEMA;
 use sluice::ledger::testing::server::{self, limit};
-use sluice::ledger::testing::{limit_spec, options, pod};
+use sluice::ledger::testing::{limit_spec, named_spec, options, pod};
 use sluice::ledger::{
-    Command, Effect, Epoch, Ledger, LimitKind, LimitState, MemoryBounds, Micros, Now, Options,
-    Parsed, PatchKind, PatchOutcome, PodPhase, RequestView, Tick, Uid,
+    Command, Effect, Epoch, Ledger, LimitKind, LimitSpec, LimitState, MemoryBounds, Micros,
+    NAMES_SCHEMA, Now, Options, Parsed, PatchKind, PatchOutcome, PodPhase, RequestView, Tick, Uid,
 };
 
 /// When the first pod arrives: 2026-11-21, in microseconds.
@@ -32,6 +31,17 @@ pub(super) struct Server {
 impl Server {
     /// A server on which all slots are held and this many more pods wait.
     pub(super) fn with_waiters(waiters: usize, slots: usize) -> Self {
+        Self::with_spec(waiters, limit_spec(slots as u64))
+    }
+
+    /// Like [`Server::with_waiters`], with a name for each slot.
+    pub(super) fn with_names(waiters: usize, slots: usize) -> Self {
+        let names: Vec<String> = (0..slots).map(|it| format!("account-{it}")).collect();
+        Self::with_spec(waiters, named_spec(&names.join(",")))
+    }
+
+    fn with_spec(waiters: usize, spec: LimitSpec) -> Self {
+        let slots = spec.capacity as usize;
         let options = Options {
             spares_etcd: false,
             memory: MemoryBounds::NONE,
@@ -45,7 +55,7 @@ impl Server {
             passed: 1,
             time_in_ledger: Duration::ZERO,
         };
-        let limit = server.create_limit(slots);
+        let limit = server.create_limit(spec);
         server.tell([limit]);
         for _ in 0..waiters + slots {
             server.create();
@@ -64,12 +74,16 @@ impl Server {
     }
 
     /// The limit was there before its pods: an earlier controller has counted its holders.
-    fn create_limit(&mut self, slots: usize) -> Command {
-        let mut object = self
-            .server
-            .create_limit(limit("gpu"), limit_spec(slots as u64));
+    fn create_limit(&mut self, spec: LimitSpec) -> Command {
+        // Format 3 without names would mean that a rollback has dropped them.
+        let schema = if spec.names.is_some() {
+            NAMES_SCHEMA
+        } else {
+            1
+        };
+        let mut object = self.server.create_limit(limit("gpu"), spec);
         object.status = Parsed::Read(Arc::new(LimitState {
-            schema: STATUS_SCHEMA,
+            schema,
             batch: Some("earlier-1".into()),
             fenced: true,
             ..LimitState::default()
