@@ -218,7 +218,6 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
     assert_fails(&world, "create env --names a", 1, "already exists");
     assert_eq!(*world.limit_now("env").await.spec(), before);
     assert!(world.limit_if_any("new").await.is_none());
-    world.finish().await;
 }
 
 #[tokio::test]
