@@ -180,6 +180,7 @@ async fn the_controller_knows_every_policy() {
                 "sluice-hint",
                 "sluice-claim-hint",
                 "sluice-job-hint",
+                "sluice-limit-hint",
                 "sluice-tool-hint",
                 "sluice-end",
             ]

@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use serde_json::json;
 
-use crate::support::{Fault, PodFacts as _, World};
+use crate::support::{Fault, PodFacts as _, World, three_names};
 
 /// Crash points that are tried at the same time.
 const AT_ONCE: usize = 4;
@@ -84,6 +84,18 @@ async fn while_it_grants_and_releases() {
         }
     };
     every_crash_point("crash-grant", begin, all_succeeded).await;
+}
+
+#[tokio::test]
+#[ignore = "takes long: .ci/long runs it"]
+async fn while_it_assigns_names() {
+    let begin = async |world: &World| {
+        world.limit_with("env", three_names()).await;
+        for (name, slots) in [("a", "env"), ("b", "env=2"), ("c", "env=2"), ("d", "env")] {
+            world.pod(name).slots(slots).run_for("10ms").create().await;
+        }
+    };
+    every_crash_point("crash-names", begin, all_succeeded).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ mod crash;
 mod everything;
 mod hung;
 mod lost_responses;
+mod named_slots;
 mod outage;
 mod server;
 mod split_brain;

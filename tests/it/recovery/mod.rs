@@ -3,6 +3,7 @@
 
 mod crds;
 mod limits;
+mod named_slots;
 mod quarantine;
 mod reinstall;
 mod restore;

@@ -21,6 +21,8 @@ mod jobs;
 mod latest;
 mod locks;
 mod manual_edits;
+mod named_slots;
+mod named_slots_changes;
 mod namespaces;
 mod never_ran;
 mod order;

@@ -29,6 +29,7 @@ mod policy;
 mod proxy;
 mod random_load;
 mod shell;
+mod slot_names;
 mod state;
 pub(crate) mod tools;
 mod watchdog;
@@ -44,6 +45,7 @@ pub(crate) use self::pod::PodFacts;
 pub(crate) use self::proxy::{Proxy, Wire};
 pub(crate) use self::random_load::RandomLoad;
 pub(crate) use self::shell::{Shell, commands};
+pub(crate) use self::slot_names::{name_annotations, rule_message, three_names};
 pub(crate) use self::world::{Plan, Space, World};
 
 /// How long anything may take before a test fails, in seconds. It is far more than needed, also on a busy machine. Tests of

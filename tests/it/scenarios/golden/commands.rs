@@ -37,6 +37,15 @@ impl Player<'_> {
                 home.edit_limit(name, json!({"slots": slots})).await;
             }
             ["mode", name, mode] => home.edit_limit(name, json!({"mode": mode})).await,
+            ["names", name, names] => {
+                let names = json!({"slotNames": slot_names(names)});
+                home.edit_limit(name, names).await;
+            }
+            [verb @ ("pause-name" | "resume-name"), name, key] => {
+                let reason = (*verb == "pause-name").then_some("maintenance");
+                let paused = json!({"pausedNames": {(*key): reason}});
+                home.edit_limit(name, paused).await;
+            }
             ["family", name, "none"] => home.edit_limit(name, json!({"perWorker": null})).await,
             ["family", name, label] => {
                 let family = json!({"perWorker": {"podLabel": label}});
@@ -241,6 +250,7 @@ fn limit(slots: &str, options: &[&str]) -> Value {
             ("lease", seconds) => ("leaseDurationSeconds", number(seconds).into()),
             ("confirmed", _) => ("releasePolicy", json!("Confirmed")),
             ("lock-delay", seconds) => ("lockDelaySeconds", number(seconds).into()),
+            ("names", names) => ("slotNames", slot_names(names)),
             ("disabled", _) => ("mode", json!("Disabled")),
             ("family", label) => {
                 let family = json!({"podLabel": label, "overrides": {"big": 5}, "maxWorkers": 2, "idleSeconds": 10});
@@ -251,6 +261,10 @@ fn limit(slots: &str, options: &[&str]) -> Value {
         spec[field] = value;
     }
     spec
+}
+
+fn slot_names(list: &str) -> Value {
+    list.split(',').collect()
 }
 
 fn lock(options: &[&str]) -> Value {
