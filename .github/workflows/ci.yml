@@ -45,7 +45,7 @@ jobs:
         restore-keys: tools-
     - run: rustup toolchain install
     - run: .ci/long
-  # An upgrade from the first version with this format, and a rollback to it, with everything in use.
+  # Upgrades from the first version with format 1 and from one without named limits, and rollbacks to them.
   rollback:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -65,6 +65,7 @@ jobs:
           tools-
     - run: rustup toolchain install
     - run: tests/testenv/rollback
+    - run: tests/testenv/rollback 55de5199
   # The code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
   macos:
     runs-on: macos-15

@@ -7,6 +7,8 @@
 //! `tests/testenv/rollback` builds the earlier version and runs this test. It can also record the
 //! objects stored by that version in `tests/earlier`, for tests that need no control plane.
 
+mod named_slots;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -58,7 +60,7 @@ struct Fleet {
 #[tokio::test]
 #[ignore = "needs an earlier version: tests/testenv/rollback builds it"]
 async fn from_an_earlier_version_and_back() {
-    let folder = PathBuf::from(std::env::var_os(EARLIER).expect("tests/testenv/rollback sets it"));
+    let folder = earlier_folder();
     let mut fleet = Fleet::of(&folder).await;
     let earlier = fleet.site.program().await.0.by(&fleet.earlier);
     fleet.start(&earlier).await;
@@ -80,30 +82,27 @@ async fn from_an_earlier_version_and_back() {
     fleet.stop_first().await;
     fleet.goes_on("after the upgrade").await;
     whole_jobs(&fleet.site.world).await;
-    fleet.start(&earlier).await;
-    fleet.stop_first().await;
-    // It knows no Jobs, so it sets aside the limit that one holds, and no other.
-    let said = fleet.site.world.event("whole", "Quarantined").await;
-    // The earlier controller emits this event, so the wording is that version's.
-    assert!(said.contains("its status cannot be read"), "{said}");
+    fleet.replace(&earlier).await;
+    if !supports_whole_jobs(&folder) {
+        // That version quarantines the limit that a Job holds, and no other. The event has its wording.
+        let said = fleet.site.world.event("whole", "Quarantined").await;
+        assert!(said.contains("its status cannot be read"), "{said}");
+    }
     fleet
         .goes_on("with an old controller in the new release")
         .await;
-    fleet.start(&today).await;
-    fleet.stop_first().await;
+    fleet.replace(&today).await;
     fleet.goes_on("with a new controller again").await;
 
     fleet.helm(&["rollback", RELEASE]).await;
     fleet
         .goes_on("with a new controller in the old release")
         .await;
-    fleet.start(&earlier).await;
-    fleet.stop_first().await;
+    fleet.replace(&earlier).await;
     fleet.goes_on("after the rollback").await;
 
     fleet.helm(&["upgrade", RELEASE, &chart(), reuse]).await;
-    fleet.start(&today).await;
-    fleet.stop_first().await;
+    fleet.replace(&today).await;
     fleet.goes_on("after the second upgrade").await;
     let world = fleet.site.world;
     world.holders("whole", ["simulate"]).await;
@@ -117,6 +116,18 @@ async fn from_an_earlier_version_and_back() {
     world.end("render").await;
     world.granted("waiter").await;
     world.finish().await;
+}
+
+/// Returns the folder that contains the earlier version.
+fn earlier_folder() -> PathBuf {
+    PathBuf::from(std::env::var_os(EARLIER).expect("tests/testenv/rollback sets it"))
+}
+
+/// Returns whether the CRDs of the version in this folder accept a Job as a holder (format 2).
+fn supports_whole_jobs(folder: &Path) -> bool {
+    let crd = folder.join("chart/files/crds/concurrencylimits.yaml");
+    let crd = std::fs::read_to_string(crd).unwrap();
+    crd.lines().any(|line| line.trim() == "- Job")
 }
 
 impl Fleet {
@@ -164,6 +175,12 @@ impl Fleet {
         assert!(ended.success(), "on SIGTERM the controller ended {ended}");
     }
 
+    /// Starts a controller, then stops the oldest one, as a rolling update does.
+    async fn replace(&mut self, program: &Program) {
+        self.start(program).await;
+        self.stop_first().await;
+    }
+
     /// Everyone holds what they had, slots go round, and both commands show it.
     async fn goes_on(&mut self, when: &str) {
         let world = &self.site.world;
@@ -192,6 +209,9 @@ impl Fleet {
             let name = limit.object().metadata.name.clone().unwrap();
             let aside = (name == "aside").then_some("SetAside");
             assert_eq!(limit.holds("Quarantined"), aside, "{name} {when}");
+            // Only named limits use format 3.
+            let format = if name == "whole" { 2 } else { 1 };
+            assert_eq!(limit.number("schema"), format, "{name} {when}");
         }
     }
 
