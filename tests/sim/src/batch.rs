@@ -23,6 +23,8 @@ pub struct Batch {
     pub threads: usize,
     /// Troubles for every seed, in place of those that its plan has.
     pub troubles: Option<Vec<PersistentFault>>,
+    /// Whether every seed has slot names, or none. By default, a quarter of the seeds has them.
+    pub has_names: Option<bool>,
     /// Violations of rules whose names contain one of these are ignored.
     pub ignored: Vec<String>,
 }
@@ -33,6 +35,7 @@ impl Batch {
         let plan = Plan::of(seed);
         Plan {
             troubles: self.troubles.clone().unwrap_or(plan.troubles),
+            has_names: self.has_names.unwrap_or(plan.has_names),
             ignored: self.ignored.clone(),
             ..plan
         }
@@ -218,11 +221,42 @@ pub const MUST_BE_REACHED: [&str; 109] = [
     "watch: silent",
 ];
 
+/// Situations with named slots that a hundred seeds have to reach.
+pub const COMMON_WITH_NAMES: [&str; 15] = [
+    "names: a holder without names blocked a limit",
+    "names: a user added them to a limit",
+    "names: a user paused one",
+    "names: a user reapplied a manifest",
+    "names: a user reordered or replaced them",
+    "names: a user resumed them",
+    "names: a user scaled a named limit",
+    "names: adopted with their holder",
+    "names: granted by a worker's limit",
+    "names: granted to a claim",
+    "names: granted to a pod",
+    "names: granted while another one is paused",
+    "names: one stays paused while the cluster heals",
+    "names: pruned by older CRDs",
+    "names: several in one lease",
+];
+
+/// Further situations with named slots that a thousand seeds have to reach.
+const RARE_WITH_NAMES: [&str; 6] = [
+    "names: a claim with a paused one was recalled",
+    "names: a conflict was recorded",
+    "names: a lease regained them",
+    "names: a user erased a lease",
+    "names: a user paused one for a worker",
+    "names: the server rejected a spec",
+];
+
 impl Summary {
     /// What should have been reached but was not.
     pub fn unreached(&self) -> Vec<&'static str> {
         let missing = |what: &&&'static str| !self.counts.contains_key(**what);
-        MUST_BE_REACHED.iter().filter(missing).copied().collect()
+        let with_names = COMMON_WITH_NAMES.iter().chain(&RARE_WITH_NAMES);
+        let all = MUST_BE_REACHED.iter().chain(with_names);
+        all.filter(missing).copied().collect()
     }
 }
 

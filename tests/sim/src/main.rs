@@ -41,6 +41,9 @@ struct Arguments {
         require_equals = true
     )]
     troubles: Option<Vec<PersistentFault>>,
+    /// Whether every seed has slot names, or none. By default, a quarter of the seeds has them.
+    #[arg(long, global = true, value_name = "BOOL")]
+    names: Option<bool>,
     /// Passes over violations of rules whose names contain this.
     #[arg(long, global = true)]
     ignore: Vec<String>,
@@ -106,6 +109,7 @@ fn main() -> ExitCode {
             .map(|minutes| Duration::from_secs(minutes * 60)),
         threads,
         troubles: arguments.troubles,
+        has_names: arguments.names,
         ignored: arguments.ignore,
     };
     match arguments.command {

@@ -132,7 +132,11 @@ fn carry_out(world: &mut World, words: &[&str], ended: &mut BTreeSet<Uid>) -> u6
         ["delete-limit", name] => {
             server.delete_limit(&limit(name));
         }
-        [verb @ ("resize" | "mode" | "family"), name, to] => {
+        [
+            verb @ ("resize" | "mode" | "family" | "names" | "pause-name" | "resume-name"),
+            name,
+            to,
+        ] => {
             server.edit_spec(&limit(name), |spec| change(spec, verb, to));
         }
         ["report", name, units] => server.report(&limit(name), units.parse().ok()),

@@ -13,6 +13,7 @@ use sluice::ledger::{
 
 mod claims;
 mod sites;
+mod slot_names;
 use claims::{
     a_claim_is_granted_revoked_and_deleted_as_it_was_seen,
     renewals_of_a_claim_only_rise_and_a_release_is_final,
@@ -21,6 +22,10 @@ use sites::helpers::{
     is_conflict, is_invalid, lease, limit, next, open_gate_of, patch, pod, put, raise_of, write,
 };
 use sites::{Modelled, Real, Site};
+use slot_names::{
+    named_spec_is_validated, named_status_needs_format_3_and_distinct_names,
+    worker_limit_stores_and_validates_names,
+};
 
 macro_rules! contract {
     ($($name:ident;)*) => {
@@ -59,6 +64,9 @@ contract! {
     the_lease_is_replaced_by_compare_and_swap;
     renewals_of_a_claim_only_rise_and_a_release_is_final;
     a_claim_is_granted_revoked_and_deleted_as_it_was_seen;
+    named_spec_is_validated;
+    named_status_needs_format_3_and_distinct_names;
+    worker_limit_stores_and_validates_names;
 }
 
 async fn a_status_is_written_on_the_version_it_was_computed_from(site: &impl Site) {

@@ -1,7 +1,7 @@
 //! Runs a sample of seeds, and checks that the simulation is deterministic and reaches its coverage
 //! targets. `bugs.rs` checks that it detects bugs.
 
-use sluice_sim::batch::{Batch, run_many};
+use sluice_sim::batch::{Batch, COMMON_WITH_NAMES, run_many};
 use sluice_sim::crash_points;
 use sluice_sim::run::run;
 use sluice_sim::world::plan::{EVENTS, Plan};
@@ -40,6 +40,11 @@ fn no_seed_breaks_a_rule() {
     assert!(sum.failure.is_none(), "{sum}");
     assert!(sum.events >= sum.seeds * EVENTS, "{sum}");
     assert!(sum.faults >= sum.seeds * FAULTS, "{sum}");
+    if sum.seeds >= SEEDS {
+        for what in COMMON_WITH_NAMES {
+            assert!(sum.counts.contains_key(what), "not reached: {what}\n{sum}");
+        }
+    }
     if sum.seeds >= SEEDS_FOR_ALL {
         assert_eq!(sum.unreached(), [""; 0], "{sum}");
     }

@@ -100,7 +100,7 @@ impl<W: Way> Way for FaultyTransport<W> {
         let mut memory = lock(&self.memory);
         (lie.hears)(&call, &mut answer, &memory);
         if let Call::Status(write) = &call {
-            memory.note_write(&write.limit);
+            memory.note_write(write);
         }
         for object in answer.as_mut().map(shown).unwrap_or_default() {
             memory.learn(object);

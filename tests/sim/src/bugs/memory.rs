@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sluice::controller::transport::{Address, Kind, Object, Watched};
-use sluice::ledger::{HolderKind, LimitKey, LimitKind, LimitObject, Name, RequestView, Uid};
+use sluice::ledger::{
+    HolderKind, LimitKey, LimitKind, LimitObject, Name, RequestView, SlotNames, StatusWrite, Uid,
+};
 
 /// How a watch lost sight of an object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +31,8 @@ pub(super) struct Memory {
     lists: BTreeMap<(Kind, Option<Name>), BTreeSet<Address>>,
     /// Limits and locks whose status this controller has written.
     written: BTreeSet<LimitKey>,
+    /// The names in the first write of each lease, whether or not that write was applied.
+    first_sent_names: BTreeMap<(LimitKey, Uid), SlotNames>,
 }
 
 /// Where a limit or lock is.
@@ -117,9 +121,21 @@ impl Memory {
         self.written.contains(key)
     }
 
-    /// Notes that the status of this limit or lock was written.
-    pub(super) fn note_write(&mut self, key: &LimitKey) {
-        self.written.insert(key.clone());
+    /// Returns the names in the first write of this holder's lease.
+    pub(super) fn first_sent_names(&self, key: &LimitKey, uid: &Uid) -> Option<&SlotNames> {
+        self.first_sent_names.get(&(key.clone(), uid.clone()))
+    }
+
+    /// Records a status write that was sent.
+    pub(super) fn note_write(&mut self, write: &StatusWrite) {
+        self.written.insert(write.limit.clone());
+        for lease in &write.status.leases {
+            if let Some(names) = &lease.slot_names {
+                let key = (write.limit.clone(), lease.uid.clone());
+                let first = self.first_sent_names.entry(key);
+                first.or_insert_with(|| names.clone());
+            }
+        }
     }
 
     /// Notes an object that was carried.

@@ -3,7 +3,8 @@
 //! A buggy controller is the released controller behind a transport that alters its traffic, so
 //! each bug is a small [`Mutation`] value. Bugs are grouped by what they alter: [`observed`] for
 //! the objects a controller observes, [`sent`] for its writes, and [`responses`] for the responses
-//! it receives. [`client_bugs`] has bugs in claim holders.
+//! it receives. [`slot_names`] has bugs about named slots, and [`client_bugs`] has bugs in claim
+//! holders.
 //!
 //! `tests/sim/bugs.txt` describes each bug and the seeds or directed run that catch it (see
 //! [`list`]). It also lists bugs that can exist only inside the core, each with a directed test
@@ -19,6 +20,7 @@ mod mutation;
 mod observed;
 mod responses;
 mod sent;
+mod slot_names;
 
 pub use self::faulty_transport::FaultyTransport;
 use self::mutation::Mutation;
@@ -41,7 +43,8 @@ pub fn all() -> impl Iterator<Item = &'static Bug> {
     let of_controllers = observed::BUGS
         .iter()
         .chain(sent::BUGS)
-        .chain(responses::BUGS);
+        .chain(responses::BUGS)
+        .chain(slot_names::BUGS);
     of_controllers.chain(client_bugs::BUGS)
 }
 

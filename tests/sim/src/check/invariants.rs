@@ -208,6 +208,7 @@ fn rule(invariant: Invariant) -> &'static str {
         Invariant::ClaimLife => "12: a claim that goes back, or ends too early",
         Invariant::Rate => "14: more than the rate",
         Invariant::Isolation => "15: a namespace that is not served",
+        Invariant::Names => "16: a name that is not free, or differs between lease and record",
         _ => "another invariant",
     }
 }

@@ -11,6 +11,7 @@ mod evidence;
 mod invariants;
 mod limits;
 mod open_gates;
+pub(crate) mod slot_names;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -129,6 +130,7 @@ impl Checker {
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         self.invariants.entry(truth.server, entry)?;
+        self.slot_names(entry, counts)?;
         match &entry.change {
             Change::Limit { key, before, now } => {
                 self.note_room(key, now.as_deref(), entry.at);

@@ -18,7 +18,7 @@ use crate::server::{Call, Pod, Writer};
 use crate::world::{Point, SECOND, World};
 
 /// Runs the world until a controller has sent such a request and the server has not received it yet.
-fn until_sent(world: &mut World, which: fn(&Call) -> bool) -> Result<(), Violation> {
+pub(super) fn until_sent(world: &mut World, which: fn(&Call) -> bool) -> Result<(), Violation> {
     let end = world.now().saturating_add(60 * SECOND);
     while !world.is_under_way(which) {
         if world.now() >= end {

@@ -9,6 +9,7 @@ mod cache;
 mod claim;
 mod copy;
 mod late;
+mod slot_names;
 
 use sluice::api::names;
 use sluice::ledger::testing::server::{entries, limit};
@@ -155,6 +156,30 @@ pub const ALL: &[(&str, Run)] = &[
     (
         "a process that takes a claim over has a higher token",
         copy::taken_over,
+    ),
+    (
+        "a name is not reassigned while the adoption of its holder is unconfirmed",
+        slot_names::lease_erased,
+    ),
+    (
+        "a re-created limit adopts its holders with their names",
+        slot_names::recreated,
+    ),
+    (
+        "a reusable claim is recalled when its name is paused",
+        slot_names::paused_while_reused,
+    ),
+    (
+        "a pod receives the names of the write that was applied",
+        slot_names::paused_during_write,
+    ),
+    (
+        "a pruned family grants nothing until its manifest is reapplied",
+        slot_names::family_pruned,
+    ),
+    (
+        "an adoption retains its names if the limit gains names meanwhile",
+        slot_names::names_added_during_adoption,
     ),
 ];
 

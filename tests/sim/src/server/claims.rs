@@ -25,7 +25,7 @@ impl Server {
         self.state.claims.get(&(namespace.clone(), name.clone()))
     }
 
-    fn put_claim(&mut self, by: Writer, mut claim: Claim) -> Arc<SeenClaim> {
+    pub(super) fn put_claim(&mut self, by: Writer, mut claim: Claim) -> Arc<SeenClaim> {
         claim.version = self.next_version();
         let place = (claim.namespace.clone(), claim.name.clone());
         let now = Arc::new(claim.seen());

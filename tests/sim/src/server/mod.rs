@@ -14,6 +14,7 @@ mod claims;
 mod patch;
 pub mod pod;
 mod requests;
+mod slot_names;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -336,7 +337,10 @@ fn line(entry: &Entry) -> String {
             let grants: Vec<String> = status
                 .grants
                 .iter()
-                .map(|grant| format!("{} t{}", grant.key, grant.token % 1_000_000_000_000))
+                .map(|grant| {
+                    let (token, names) = (grant.token % 1_000_000_000_000, &grant.slot_names);
+                    format!("{} t{token} [{}]", grant.key, names.join(","))
+                })
                 .collect();
             format!(
                 "{at}: claim {} {} v{} {:?} {} attempt {} session {} seq {} release {} lease {:?}/{:?} wait {:?} hold {:?} {:?} slots {:?} locks {:?} grants {grants:?}",

@@ -338,7 +338,11 @@ impl Server {
         if self.limit(key).is_none() && !matches!(write, ChildWrite::Create { .. }) {
             return Err(Failure::NotFound(key.to_string()));
         }
-        match self.on_limits(Writer::Controller(from), |it| it.write_child(write)) {
+        let by = Writer::Controller(from);
+        if let Some(rule) = self.validate_child(by, write) {
+            return Err(Failure::Invalid(format!("rule {rule:?}")));
+        }
+        match self.on_limits(by, |it| it.write_child(write)) {
             ChildOutcome::Written(object) => Ok(Some(Object::Limit(object))),
             ChildOutcome::Deleted => Ok(None),
             outcome => Err(Failure::Conflict(format!("{key}: {outcome:?}"))),

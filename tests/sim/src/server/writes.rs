@@ -6,6 +6,7 @@ use sluice::api::names;
 use sluice::ledger::testing::server as objects;
 use sluice::ledger::{LimitKey, LimitSpec, Uid};
 
+use super::slot_names::violated_rule;
 use super::{Change, Pod, Seen, Server, Writer};
 
 impl Server {
@@ -40,9 +41,19 @@ impl Server {
             .is_some()
     }
 
-    /// Changes a spec.
-    pub fn edit_spec(&mut self, key: &LimitKey, edit: impl FnOnce(&mut LimitSpec)) {
-        self.on_limits(Writer::Person, |it| it.edit_spec(key, edit));
+    /// Changes a spec. Returns `false` if a CRD rule rejects the change.
+    pub fn edit_spec(&mut self, key: &LimitKey, edit: impl FnOnce(&mut LimitSpec)) -> bool {
+        let mut is_valid = true;
+        let validated = |spec: &mut LimitSpec| {
+            let mut edited = spec.clone();
+            edit(&mut edited);
+            is_valid = violated_rule(Some(spec), &edited).is_none();
+            if is_valid {
+                *spec = edited;
+            }
+        };
+        self.on_limits(Writer::Person, |it| it.edit_spec(key, validated));
+        is_valid
     }
 
     /// Changes what is neither spec nor status: labels, or the annotation `sluice.dev/release`.

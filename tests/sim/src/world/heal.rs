@@ -13,7 +13,6 @@ use sluice::ledger::{
     ReleasePolicy, Uid,
 };
 
-use super::owners::furniture;
 use super::replica::Replica;
 use super::{SECOND, World, nodes};
 use crate::check::Violation;
@@ -144,13 +143,15 @@ impl World {
         for key in self.server.limits_that(is_by_hand) {
             self.server.delete_limit(&key);
         }
-        for (key, fresh) in furniture() {
+        self.name_all_manifests();
+        for (key, fresh) in self.manifests() {
             if !self.server.create_limit(&key, fresh.clone()) {
                 self.server.edit_spec(&key, |spec| *spec = fresh);
             }
             self.server.set_aside(&key, false);
             self.server.report(&key, None);
         }
+        self.leave_name_paused();
         for uid in self.server.pods_that(|_| true) {
             self.server
                 .person_writes(&uid, |pod| pod.gates.retain(|gate| gate == names::GATE));
@@ -245,8 +246,9 @@ impl World {
             }
             let sum = demand.entry(mention.limit.clone()).or_insert(0);
             *sum = sum.saturating_add(mention.amount.units());
+            let paused = spec.paused_names().count() as u64;
             let exceeds = spec.family.is_none()
-                && *sum > spec.capacity
+                && sum.saturating_add(paused) > spec.capacity
                 && mention.limit.kind == LimitKind::Limit;
             if !admitted || exceeds {
                 return false;

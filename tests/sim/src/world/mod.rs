@@ -6,6 +6,7 @@
 //! | [`network`] | delivery of requests and responses, with faults |
 //! | [`watches`] | watch events, with lag and disconnects |
 //! | [`users`], [`nodes`] | other actors that modify the cluster |
+//! | [`slot_names`] | owners of named limits, and pruning by older CRDs |
 //! | [`claimants`], [`holders`], [`processes`] | claim-holding processes: their creation, requests and lease state |
 //! | [`copies`] | processes that share a name, a session or all state with another |
 //! | [`interruptions`] | process crashes, hangs and partitions |
@@ -31,6 +32,7 @@ pub mod plan;
 mod probes;
 pub mod processes;
 mod replica;
+mod slot_names;
 mod tenant;
 mod tokens;
 mod users;
@@ -47,6 +49,7 @@ use self::persistent_faults::PersistentFault;
 use self::plan::Plan;
 use self::processes::{Holder, Processes};
 use self::replica::Replica;
+use self::slot_names::NameOwners;
 use self::tenant::Tenant;
 pub use self::watches::shown;
 use crate::check::{Checker, Truth, Violation};
@@ -121,6 +124,7 @@ pub struct World {
     dice: Dice,
     /// Dice for troubles alone, so that a seed without troubles runs as if there were none.
     luck: Dice,
+    name_owners: NameOwners,
     now: u64,
     /// What will happen, by its time and by the order in which it was scheduled.
     queue: BTreeMap<(u64, u64), What>,
@@ -187,6 +191,9 @@ impl World {
             ..Self::default()
         };
         fastrand::seed(world.plan.seed);
+        if world.plan.has_names {
+            world.name_owners = NameOwners::new(world.plan.seed);
+        }
         world.furnish();
         for place in 0..world.plan.controllers {
             world.replicas.push(Replica::default());

@@ -131,8 +131,12 @@ impl World {
         let modes = [Mode::Active, Mode::Active, Mode::Paused, Mode::Disabled];
         let mode = self.dice.one_of(&modes);
         if let Some(key) = self.some_limit() {
-            self.server.edit_spec(&key, |spec| spec.mode = mode);
-            self.reach("people: changed a mode");
+            let is_accepted = self.server.edit_spec(&key, |spec| spec.mode = mode);
+            self.reach(if is_accepted {
+                "people: changed a mode"
+            } else {
+                "names: the server rejected a spec"
+            });
         }
     }
 
@@ -148,7 +152,7 @@ impl World {
     }
 
     pub(super) fn create_limits(&mut self) {
-        for (key, spec) in furniture() {
+        for (key, spec) in self.manifests() {
             if self.server.create_limit(&key, spec) {
                 self.reach("people: re-created a limit or lock");
             }
@@ -157,7 +161,7 @@ impl World {
 
     /// Replaces a whole object, as `kubectl replace` does. The server keeps the status.
     pub(super) fn replace_limit(&mut self) {
-        let all = furniture();
+        let all = self.manifests();
         if let Some((key, fresh)) = self.dice.pick(&all).cloned() {
             self.server.edit_spec(&key, |spec| *spec = fresh);
             self.reach("people: replaced a limit or lock");

@@ -32,6 +32,8 @@ pub struct Plan {
     pub lag_max_us: u64,
     /// Troubles, which go on when the faults have stopped.
     pub troubles: Vec<PersistentFault>,
+    /// Whether limits have slot names, and users edit them.
+    pub has_names: bool,
     /// Violations of rules whose names contain one of these are ignored, to see what else is wrong.
     pub ignored: Vec<String>,
     /// The bug of the controllers, if they have one.
@@ -69,6 +71,8 @@ impl Plan {
             latency_max_us: dice.one_of(&[3_000, 20_000, 200_000]),
             lag_max_us: dice.one_of(&[2_000, 50_000, 2_000_000]),
             troubles: PersistentFault::of(seed),
+            // A quarter of all seeds, in blocks of four, so that some also have persistent faults.
+            has_names: seed / 4 % 4 == 1,
             ignored: Vec::new(),
             bug: None,
         }
@@ -97,12 +101,13 @@ impl Plan {
         }
     }
 
-    /// The same cluster without faults.
+    /// The same cluster without faults or slot names.
     pub fn calm(seed: u64) -> Self {
         Self {
             faulty_per_mille: 0,
             nemesis_every_ms: 0,
             troubles: Vec::new(),
+            has_names: false,
             ..Self::of(seed)
         }
     }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use sluice::api::names;
 use sluice::ledger::Uid;
 
-use super::owners::furniture;
 use super::persistent_faults::PersistentFault;
 use super::{What, World, abroad, home, nodes};
 use crate::server::{Course, Phase, Pod};
@@ -65,7 +64,7 @@ impl World {
         self.server
             .set_namespace(&home(), BTreeMap::from([("team".into(), "a".into())]));
         self.server.set_namespace(&abroad(), BTreeMap::new());
-        for (key, spec) in furniture() {
+        for (key, spec) in self.manifests() {
             self.server.create_limit(&key, spec);
         }
         if self.plan.people_every_ms > 0 {
@@ -103,6 +102,7 @@ impl World {
             52 => self.report_outside(),
             _ => self.clean_up(),
         }
+        self.name_owners_act();
         let pause = self.about_ms(self.plan.people_every_ms);
         self.schedule(pause, What::People);
     }

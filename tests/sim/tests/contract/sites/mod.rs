@@ -14,11 +14,14 @@ use sluice::api::{ConcurrencyLimit, all_crds, names};
 use sluice::controller::KubeTransport;
 use sluice::controller::transport::Transport;
 use sluice::ledger::testing::server::limit;
-use sluice::ledger::{LimitSpec, Name, Uid};
+use sluice::ledger::{LimitSpec, Name, NamedSlots, Uid};
 use sluice_sim::direct::Direct;
 use sluice_sim::server::{self, Rules, Server, Setup, Writer};
 use sluice_sim::transport::Wire;
 use sluice_testenv::ControlPlane;
+
+/// An edit of a limit's spec.
+type SpecEdit = fn(&mut LimitSpec);
 
 /// A server with people around it.
 #[async_trait]
@@ -27,6 +30,9 @@ pub(crate) trait Site: Sync {
     fn namespace(&self) -> Name;
     async fn create_limit(&self, name: &str, slots: u64);
     async fn resize_limit(&self, name: &str, slots: u64);
+    /// Edits the slots, names, mode, decay or overrides of a limit. Returns `false` if the server
+    /// rejects the edit as invalid.
+    async fn edit_limit(&self, name: &str, edit: SpecEdit) -> bool;
     async fn touch_limit(&self, name: &str);
     async fn delete_limit(&self, name: &str);
     /// Creates a pod with our label, our gate, and these gates after it.
@@ -48,6 +54,29 @@ fn claim_spec(limit: &str) -> SlotClaimSpec {
         session: "first".to_owned(),
         ..SlotClaimSpec::default()
     }
+}
+
+/// Returns a merge patch with the fields that [`Site::edit_limit`] supports.
+fn spec_patch(spec: &LimitSpec) -> Value {
+    let names = spec.names.as_deref();
+    let list = names.map(|it| Value::from_iter(it.list().iter().map(Name::as_str)));
+    let paused = names.map(NamedSlots::paused).filter(|it| !it.is_empty());
+    let paused =
+        paused.map(|it| Value::from_iter(it.iter().map(|(key, why)| (key.as_str(), &**why))));
+    let decay = spec
+        .decay
+        .map(|it| json!({"slots": it.slots, "perSeconds": it.period.0 / 1_000}));
+    let family = spec.family.as_ref().map(|family| {
+        let overrides = family
+            .overrides
+            .iter()
+            .map(|(worker, slots)| (worker.as_str(), *slots));
+        json!({"overrides": Value::from_iter(overrides)})
+    });
+    json!({
+        "slots": spec.capacity, "mode": format!("{:?}", spec.mode), "slotNames": list,
+        "pausedNames": paused, "decay": decay, "perWorker": family,
+    })
 }
 
 /// The modelled server.
@@ -97,6 +126,10 @@ impl Site for Modelled {
     async fn resize_limit(&self, name: &str, slots: u64) {
         let resize = |spec: &mut LimitSpec| spec.capacity = slots;
         self.server().edit_spec(&limit(name), resize);
+    }
+
+    async fn edit_limit(&self, name: &str, edit: SpecEdit) -> bool {
+        self.server().edit_spec(&limit(name), edit)
     }
 
     async fn touch_limit(&self, name: &str) {
@@ -221,6 +254,26 @@ impl Site for Real {
     async fn resize_limit(&self, name: &str, slots: u64) {
         self.patch_limit(name, json!({"spec": {"slots": slots}}))
             .await;
+    }
+
+    async fn edit_limit(&self, name: &str, edit: SpecEdit) -> bool {
+        let mut spec = helpers::limit(self, name)
+            .await
+            .spec
+            .read()
+            .unwrap()
+            .clone();
+        edit(&mut spec);
+        let patch = Patch::Merge(json!({"spec": spec_patch(&spec)}));
+        match self
+            .limits
+            .patch(name, &PatchParams::default(), &patch)
+            .await
+        {
+            Ok(_) => true,
+            Err(kube::Error::Api(status)) if status.code == 422 => false,
+            Err(error) => panic!("{error}"),
+        }
     }
 
     async fn touch_limit(&self, name: &str) {
