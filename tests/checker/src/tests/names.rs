@@ -68,7 +68,7 @@ fn unavailable_name_is_granted() {
         ("elm", "which is not in service"),
     ] {
         let script = staging(&format!(
-            r#"edit env pausedNames={{"birch":"disk full"}}; pod b env; write env +b(slotNames={name})"#
+            r#"edit env pausedNames={{"birch":"broken"}}; pod b env; write env +b(slotNames={name})"#
         ));
         wrong(script, Names, reason);
     }
