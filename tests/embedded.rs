@@ -51,6 +51,14 @@ impl Stage for Here {
         self.0.create_limit(key, &spec).await.unwrap();
     }
 
+    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+        self.0.create_limit(key, spec).await.unwrap();
+    }
+
+    async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+        self.0.set_limit(key, spec.clone()).unwrap();
+    }
+
     async fn lock(&self, key: &str) {
         self.0.create_lock(key, &LockSpec::default()).await.unwrap();
     }
@@ -74,6 +82,49 @@ impl Stage for Here {
 }
 
 all_sdk_tests!(here);
+
+#[test]
+fn invalid_slot_names_are_rejected_as_on_a_cluster() {
+    let new = |limits| Embedded::new(limits).map(drop);
+    let named = |names: &[&str]| new(Limits::new().named("gpu", names.iter().copied()));
+    let embedded = Embedded::new(Limits::new().named("gpu", ["0..1"])).unwrap();
+    let unnamed = ConcurrencyLimitSpec::with_slots(1);
+    for (result, expected) in [
+        (named(&[]), "is empty"),
+        (new(Limits::new().named_family("gpu", [""; 0])), "is empty"),
+        (named(&["a", "b", "a"]), "\"a\" is listed twice"),
+        (named(&["3..0"]), "\"3..0\" is reversed"),
+        (
+            new(Limits::new().named("a".repeat(53), ["0"])),
+            "at most 52",
+        ),
+        (embedded.set_slots("gpu", 3), "3 slots need 3 names"),
+        (embedded.set_limit("gpu", unnamed), "cannot be removed"),
+    ] {
+        let error = result.unwrap_err();
+        assert!(matches!(error, EmbeddedError::Spec { .. }), "{error:?}");
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+    embedded.set_slots("gpu", 2).unwrap();
+}
+
+#[test]
+fn names_added_to_a_limit_in_use_are_granted_after_its_holders_finish() {
+    let embedded = Arc::new(Embedded::new([("gpu", 2)]).unwrap());
+    let client = Client::builder().store(embedded.clone()).build().unwrap();
+    let request = || client.concurrency("gpu").timeout(SOON);
+    let unnamed = request().acquire().wait().unwrap();
+    let spec = ConcurrencyLimitSpec::with_names(["0", "1"]);
+    embedded.set_limit("gpu", spec).unwrap();
+    assert!(unnamed.names("gpu").is_err());
+    let full = request().try_acquire().wait().unwrap_err().to_string();
+    assert!(full.contains("holders without a slot name"), "{full}");
+    drop(unnamed);
+    assert_eq!(
+        request().acquire().wait().unwrap().name("gpu").unwrap(),
+        "0"
+    );
+}
 
 #[test]
 fn invalid_keys_and_missing_limits_are_refused() {

@@ -3,6 +3,11 @@
     with sluice.concurrency("gpu"):
         train()
 
+If a limit has slot names, each holder gets a different one:
+
+    with sluice.concurrency("staging") as slots:
+        run_tests(slots.name("staging"))
+
 Without a cluster, `with sluice.embedded({"gpu": 2}):` provides the same limits in-process.
 """
 
@@ -37,6 +42,7 @@ from ._errors import (
     IdConflict,
     LimitMissing,
     LockNotHeld,
+    NoSlotName,
     NotFree,
     ReleaseFailed,
     SlotsLost,
@@ -66,6 +72,7 @@ __all__ = [
     "Lock",
     "LockNotHeld",
     "Locks",
+    "NoSlotName",
     "NotFree",
     "Rate",
     "ReleaseFailed",

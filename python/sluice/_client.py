@@ -189,7 +189,8 @@ def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> lis
 def embedded(limits: Mapping[str, Spec] | None = None, locks: Iterable[str] = ()) -> Client:
     """Returns a client with in-process limits, for development and tests.
 
-    For example: `embedded({"gpu": 2, "api": "5/s", "customer:*": 1})`.
+    For example: `embedded({"gpu": 2, "api": "5/s", "customer:*": 1})`. A list gives a limit one slot for each name:
+    `embedded({"staging": ["amber", "birch"], "gpu:*": ["0..3"]})`.
     """
     created = Client(_embedded=True)
     created.define(limits, locks)

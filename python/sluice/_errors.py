@@ -88,6 +88,10 @@ class SlotsLost(SluiceError):
     """The slots are no longer held, although this code did not release them."""
 
 
+class NoSlotName(SluiceError, LookupError):
+    """The slots have no name for this key: the limit was not requested, was skipped, or has no slot names."""
+
+
 class ReleaseFailed(SluiceError):
     """The release was not confirmed. The slots are freed when their lease expires."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any, NamedTuple, TypeAlias
 from uuid import NAMESPACE_URL, UUID, uuid5
@@ -78,8 +78,9 @@ class Limit(NamedTuple):
         return uid(self.key)
 
 
-Spec: TypeAlias = int | str | Rate | Limit | Mapping[str, Any]
-"""A limit: a number of slots, a rate such as `"5/s"`, the `spec` of a ConcurrencyLimit, or a result of `look`."""
+Spec: TypeAlias = int | str | Rate | Limit | Sequence[str] | Mapping[str, Any]
+"""A limit: a number of slots, a rate such as `"5/s"`, slot names such as `["amber", "birch"]` or `["0..3"]`, the `spec`
+of a ConcurrencyLimit, or the slots and rate in a result of `look`."""
 
 
 def per_minute(what: Spec) -> int | None:
@@ -99,6 +100,10 @@ def spec(what: Spec) -> str:
         return json.dumps({"slots": _whole(what.slots), "decay": _decay(what)})
     if isinstance(what, Mapping):
         return json.dumps(dict(what))
+    if isinstance(what, Sequence):
+        if not all(isinstance(name, str) for name in what):
+            raise ValueError(f"invalid slot names {what!r}: expected strings, such as ['0', '1'] or ['0..3']")
+        return json.dumps({"slotNames": list(what)})
     return json.dumps({"slots": _whole(what)})
 
 

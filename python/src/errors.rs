@@ -8,7 +8,8 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{
-    AcquireError, ConnectError, Explanation, LockError, Loss, ReleaseError, TryAcquireError,
+    AcquireError, ConnectError, Explanation, LockError, Loss, NameError, ReleaseError,
+    TryAcquireError,
 };
 use sluice::ledger::Reason;
 
@@ -139,6 +140,15 @@ pub(crate) fn lost(py: Python<'_>, loss: &Loss) -> PyErr {
         "the slots were lost: {loss}; another holder may have them, so stop the work that needs them"
     );
     exception(py, "SlotsLost", why)
+}
+
+/// Converts an error from looking up slot names.
+pub(crate) fn no_name(py: Python<'_>, error: &NameError) -> PyErr {
+    match error {
+        NameError::Lost(loss) => lost(py, loss),
+        NameError::Several { .. } => invalid(error),
+        _ => exception(py, "NoSlotName", error.to_string()),
+    }
 }
 
 /// Converts a release error.

@@ -8,7 +8,7 @@ use pyo3::types::PyTuple;
 use sluice::client::{self, LeaseState, Loss, Token};
 
 use crate::cancel_on_loss::{Watch, register};
-use crate::errors::{exception, invalid, lost, not_released};
+use crate::errors::{exception, invalid, lost, no_name, not_released};
 use crate::held::{Held, describe};
 use crate::pending::{Pending, pending, settled};
 use crate::ready::{Done, done, resolved};
@@ -154,6 +154,28 @@ impl Slots {
     /// Returns the fencing token of a limit or lock.
     fn token(&self, key: &str) -> Option<i64> {
         self.read(|slots| slots.token(key)).flatten()
+    }
+
+    /// Returns the name of the slot that is held of a limit with slot names, such as `"birch"`. No
+    /// other holder has this name.
+    ///
+    /// Raises `ValueError` if several names are held, and otherwise like `names()`.
+    fn name(&self, py: Python<'_>, key: &str) -> PyResult<String> {
+        let name = self.read(|slots| slots.name(key));
+        let name = name.ok_or_else(|| self.not_held(py))?;
+        name.map_err(|error| no_name(py, &error))
+    }
+
+    /// Returns the names of the slots that are held of a limit, such as `("2", "3")`.
+    ///
+    /// `key` is a full key, such as `"gpu:worker-1"`, or its leading segments, such as `"gpu"`. The
+    /// names of several matching limits are concatenated in key order. The result is never empty:
+    /// raises `NoSlotName` if the limit was not requested or granted no names, and `SlotsLost` if
+    /// the slots are no longer held.
+    fn names<'py>(&self, py: Python<'py>, key: &str) -> PyResult<Bound<'py, PyTuple>> {
+        let names = self.read(|slots| slots.names(key));
+        let names = names.ok_or_else(|| self.not_held(py))?;
+        PyTuple::new(py, names.map_err(|error| no_name(py, &error))?)
     }
 
     /// A `Grant` for each held limit and lock.

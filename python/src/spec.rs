@@ -2,6 +2,7 @@
 
 use pyo3::prelude::*;
 use serde_json::Value;
+use sluice::api::slot_names::BadSlotNames;
 use sluice::client::LimitTemplate;
 
 use crate::errors::invalid;
@@ -15,17 +16,32 @@ pub(crate) fn template(value: &Bound<'_, PyAny>) -> PyResult<LimitTemplate> {
         let input: Value = serde_json::from_str(&text)?;
         let template: LimitTemplate = serde_json::from_value(input.clone())?;
         let unknown = unknown_field(&input, &serde_json::to_value(&template)?, "");
-        Ok((template, unknown))
+        Ok((template, input, unknown))
     };
     match parsed().map_err(|error| failed(error.to_string()))? {
-        (template, None) => Ok(template),
-        (_, Some(pointer)) => {
+        (template, input, None) => {
+            complete_names(template, &input).map_err(|why| failed(why.to_string()))
+        }
+        (_, _, Some(pointer)) => {
             let field = pointer.trim_start_matches('/').replace('/', ".");
             Err(failed(format!(
                 "unknown field {field:?}; use the fields of a ConcurrencyLimit spec, such as slots, decay and perWorker"
             )))
         }
     }
+}
+
+/// Validates the slot names, and gives the limit one slot for each unless `input` sets `slots`.
+fn complete_names(
+    mut template: LimitTemplate,
+    input: &Value,
+) -> Result<LimitTemplate, BadSlotNames> {
+    match template.checked_names()? {
+        Some(names) if input.get("slots").is_none() => template.slots = names.count(),
+        None if input.get("slotNames").is_some() => return Err(BadSlotNames::Empty),
+        _ => {}
+    }
+    Ok(template)
 }
 
 /// Returns the JSON pointer of the first field at or below `pointer` that parsing has ignored.

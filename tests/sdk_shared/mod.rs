@@ -5,17 +5,20 @@ mod acquiring;
 mod blocking;
 mod ending;
 mod locks;
+mod names;
 mod rates;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use sluice::api::ConcurrencyLimitSpec;
 use sluice::client::{Client, ClientBuilder, Event};
 
 pub(crate) use acquiring::*;
 pub(crate) use blocking::*;
 pub(crate) use ending::*;
 pub(crate) use locks::*;
+pub(crate) use names::*;
 pub(crate) use rates::*;
 
 /// The longest time that the tests wait for anything.
@@ -46,6 +49,10 @@ pub(crate) trait Stage: Sized {
     async fn rate(&self, key: &str, slots: i32, per_seconds: i32);
     /// Creates a family, ready to grant.
     async fn family(&self, key: &str, slots: i32);
+    /// Creates a limit with this spec.
+    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec);
+    /// Changes the slots, names and paused names of a limit to those of this spec.
+    async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec);
     /// Creates a lock, ready to grant.
     async fn lock(&self, key: &str);
     /// The builder of a client, which behaves like a client of another process.
@@ -126,6 +133,9 @@ macro_rules! all_sdk_tests {
             blocking_code_releases_a_lock_of_async_code, only_the_holder_can_release_a_lock,
             acquiring_a_lock_again_does_not_extend_the_hold,
             a_released_lock_goes_to_the_waiting_request, missing_locks_are_created_only_on_request,
+            a_name_belongs_to_one_holder_until_it_is_released,
+            names_are_found_by_key_or_first_segment, a_template_creates_a_named_limit,
+            a_loop_stops_using_a_paused_or_retired_name, a_wait_for_paused_names_reports_them,
         }
     };
 }

@@ -17,6 +17,7 @@
 //!
 //! - [`Client::concurrency`] and [`Client::request`] build a [`Request`]. Acquiring it returns a
 //!   [`Slots`] guard, which releases the slots when dropped.
+//! - [`Slots::name`] returns which slot was granted, if the limit has slot names.
 //! - [`Client::rate_limit`] takes slots that refill over time; see [`RateLimit`].
 //! - [`Client::embedded`] enforces limits within one process, without a cluster.
 //! - [`Client::scope`] releases everything that was acquired in a [`Scope`].
@@ -92,7 +93,7 @@ pub use cluster::connect::{configuration_of, connect_within, plugin_of};
 #[cfg(feature = "cluster")]
 pub use cluster::{Cluster, ServerClock};
 pub use data::{
-    AcquireError, ConnectError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
+    AcquireError, ConnectError, NameError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
 };
 pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]

@@ -22,6 +22,7 @@ use sluice_api::status::LockMode;
 /// use sluice::client::LimitTemplate;
 ///
 /// let request = client.concurrency("matlab").create_if_missing(LimitTemplate::with_slots(4));
+/// let named = client.concurrency("staging").create_if_missing(LimitTemplate::with_names(["amber", "birch"]));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub type LimitTemplate = ConcurrencyLimitSpec;
@@ -230,6 +231,9 @@ impl Request {
 
     /// Creates missing limits from `template`, using the caller's permissions. Existing limits are
     /// not changed.
+    ///
+    /// If the template has slot names and the cluster's CRDs are too old to store them, nothing is
+    /// created and the request fails with [`AcquireError::Invalid`](crate::AcquireError::Invalid).
     pub fn create_if_missing(mut self, template: LimitTemplate) -> Self {
         self.draft.template = Some(Box::new(template));
         self

@@ -15,6 +15,7 @@ mod identity;
 mod ids;
 mod killed;
 mod losing;
+mod names;
 mod partition;
 mod pods;
 mod refusals;

@@ -1,6 +1,7 @@
 //! Runs the tests shared with the embedded SDK against a real control plane.
 
-use serde_json::json;
+use serde_json::{Value, json};
+use sluice::api::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice::client::ClientBuilder;
 
 use super::stage::builder;
@@ -39,6 +40,22 @@ impl Stage for World {
 
     async fn family(&self, key: &str, slots: i32) {
         self.space(0).family(&object_name(key), slots).await;
+    }
+
+    async fn limit_from(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+        let name = object_name(key);
+        self.space(0).limit_with(&name, json!(spec)).await;
+    }
+
+    async fn set_spec(&self, key: &str, spec: &ConcurrencyLimitSpec) {
+        let (name, mut patch) = (object_name(key), json!(spec));
+        let old = self.api::<ConcurrencyLimit>().get(&name).await.unwrap();
+        for paused in old.spec.paused_names.keys() {
+            if !spec.paused_names.contains_key(paused) {
+                patch["pausedNames"][paused] = Value::Null;
+            }
+        }
+        self.edit_limit(&name, patch).await;
     }
 
     async fn lock(&self, key: &str) {

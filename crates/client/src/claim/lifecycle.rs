@@ -377,15 +377,7 @@ impl ClaimLifecycle {
                 Some(self.release(None, cx))
             }
             ClaimPhase::Granted => {
-                let duration = lease_or_default(status.lease_duration_seconds);
-                let seq = claim.spec.renew.seq;
-                *lease = Some(ClaimLease::granted(
-                    self.origin,
-                    duration,
-                    seq,
-                    cx.now,
-                    cx.jitter,
-                ));
+                *lease = Some(self.start_lease(cx));
                 self.in_flight = None;
                 Some(LifecycleState::Held {
                     handed_over: false,
@@ -394,6 +386,19 @@ impl ClaimLifecycle {
             }
             _ => Some(self.on_final_phase(&claim)),
         }
+    }
+
+    /// Returns the lease of a claim whose grant was just observed.
+    fn start_lease(&self, cx: &EventContext) -> ClaimLease {
+        let duration = lease_or_default(self.claim.status.lease_duration_seconds);
+        let seq = self.claim.spec.renew.seq;
+        let mut lease = ClaimLease::granted(self.origin, duration, seq, cx.now, cx.jitter);
+        // The watch retains only the latest version, so a recall can arrive with the grant. An
+        // allotment ignores it until the next renewal, because it would be released unused.
+        if self.claim.spec.kind == ClaimKind::Concurrency {
+            lease.record_recall(&self.claim);
+        }
+        lease
     }
 
     /// Advances the `Held` state, which lasts until the claim is lost or its guard is dropped.

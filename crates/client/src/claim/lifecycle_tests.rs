@@ -315,6 +315,25 @@ fn a_claim_that_has_ended_is_replaced_by_a_new_one() {
     );
 }
 
+#[test]
+fn a_recall_that_arrives_with_the_grant_is_reported() {
+    let mut server = Server::default();
+    server.create(SESSION).unwrap();
+    server.control();
+    let mut claim = server.claim.unwrap();
+    claim.status.allowed_copies = Some(0);
+    let at = context(Duration::from_secs(1_000), 0.5);
+    let mut process = ClonedProcess::new(&claim, &at);
+    let actions = process
+        .lifecycle
+        .handle(LifecycleEvent::Timer, &mut process.lease, &at);
+    assert!(
+        matches!(actions[..], [.., Action::HandOver(_), Action::Recalled]),
+        "{actions:?}"
+    );
+    assert_eq!(process.lease.unwrap().allowed(), 0);
+}
+
 /// One of two clones of a process in a cloned machine. Both hold the same claim, and neither
 /// receives watch events.
 struct ClonedProcess {

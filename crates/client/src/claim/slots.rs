@@ -1,10 +1,11 @@
 //! The RAII guard for acquired slots.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data::{ClaimRef, LeaseState, Loss, ReleaseError, Token, Wanted};
+use crate::data::{ClaimRef, LeaseState, Loss, NameError, NameQuery, ReleaseError, Token, Wanted};
 use crate::engine::Engine;
 use crate::hold::{Hold, Intent};
 
@@ -80,6 +81,96 @@ impl Slots {
     pub fn token(&self, key: &str) -> Option<i64> {
         let found = self.tokens().into_iter().find(|token| token.key == key);
         found.map(|token| token.token)
+    }
+
+    /// Returns the name of the slot that is held of a limit with slot names.
+    ///
+    /// No other holder has this name while the slots are held. `key` is interpreted as in
+    /// [`names`](Slots::names).
+    ///
+    /// # Errors
+    ///
+    /// Returns [`NameError::Several`] if more than one name is held, and otherwise fails like
+    /// [`names`](Slots::names).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use sluice::client::{Client, Limits};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::embedded(Limits::new().named("staging", ["amber", "birch"]))?;
+    /// let slots = client.concurrency("staging").acquire().await?;
+    /// assert_eq!(slots.name("staging")?, "amber");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn name(&self, key: &str) -> Result<String, NameError> {
+        match <[String; 1]>::try_from(self.names(key)?) {
+            Ok([name]) => Ok(name),
+            Err(names) => Err(NameError::Several {
+                key: key.to_owned(),
+                names,
+            }),
+        }
+    }
+
+    /// Returns the names of the slots that are held of a limit, in the order of its `slotNames`.
+    ///
+    /// The result is never empty. It does not change while the slots are held, even if a name is
+    /// paused or removed, or the claim is resumed or taken over.
+    ///
+    /// `key` is a full key, such as `gpu:worker-1` or `shared/gpu`, or its leading segments, such
+    /// as `gpu`. If it is not the full key of a named limit, the names of all limits that start
+    /// with it are concatenated in key order.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no such limit was requested, if it granted no names or was skipped because it does
+    /// not exist, or if the slots have been lost.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use sluice::client::{Client, Limits};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let client = Client::embedded(Limits::new().named_family("gpu", ["0..3"]))?;
+    /// let slots = client.worker("worker-1")?.concurrency("gpu").occupy(2).acquire().await?;
+    /// assert_eq!(slots.names("gpu")?.join(","), "0,1");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn names(&self, key: &str) -> Result<Vec<String>, NameError> {
+        let held = self.held.as_ref();
+        let query = NameQuery::new(key, held.map_or("", |it| it.engine.store().namespace()));
+        let found = held.and_then(|held| held.hold.slot_names().find(&query));
+        let found = found.ok_or_else(|| query.error(&self.tokens(), &self.missing()));
+        // Checked last, because an in-process store forgets the grant of a lost claim.
+        self.check().map_err(NameError::Lost)?;
+        found
+    }
+
+    /// Returns all granted names by the first segment of their limit's key, as a pod receives them
+    /// in its annotations. Limits without slot names have no entry.
+    ///
+    /// Unlike [`names`](Slots::names), this does not check that the slots are still held.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use sluice::client::{Client, Limits, Wait as _};
+    /// let client = Client::embedded(Limits::new().named("env:eu", ["amber"]).slots("db", 5))?;
+    /// let names = client.concurrency(["env:eu", "db"]).acquire().wait()?.names_by_segment();
+    /// assert_eq!(names["env"], ["amber"]);
+    /// assert!(!names.contains_key("db"));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn names_by_segment(&self) -> BTreeMap<String, Vec<String>> {
+        let names = self.hold().map(|hold| hold.slot_names());
+        names.unwrap_or_default().by_segment()
     }
 
     /// Returns the requested limits and locks that do not exist.

@@ -4,22 +4,28 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
 use sluice_api::Mode;
 use sluice_api::key::QualifiedKey;
-use sluice_api::limit::ConcurrencyLimit;
+use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_api::lock::Lock;
 use sluice_api::names;
 use sluice_api::status::{self, HolderKind, Lease, LedgerStatus};
 use sluice_core::Level;
 
+use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
+use crate::store::NameStatus;
 
 /// Maximum number of holders to read from a status.
 const HOLDERS_MAX: usize = 100;
 
 /// Reads the state of a limit or lock, if the caller has permission.
-pub(crate) async fn status(client: &Client, own_namespace: &str, wanted: &Wanted) -> LimitStatus {
-    let mut status = LimitStatus::of(wanted);
+pub(crate) async fn status(
+    client: &Client,
+    own_namespace: &str,
+    wanted: &Wanted,
+) -> (LimitStatus, NameStatus) {
+    let (mut status, mut names) = (LimitStatus::of(wanted), NameStatus::default());
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
-        return status;
+        return (status, names);
     };
     let namespace = key.namespace.as_ref().map_or(own_namespace, String::as_str);
     let name = key.key.object_name();
@@ -41,8 +47,13 @@ pub(crate) async fn status(client: &Client, own_namespace: &str, wanted: &Wanted
             let slots = Some(i64::from(limit.spec.slots));
             let level = status.level.filter(|_| limit.spec.decay.is_some());
             let used = level.map_or(0, |it| slots_used(&it));
+            names = name_status(&limit.spec, &status.ledger);
+            let idle = match idle(limit.spec.mode, &limit.metadata) {
+                "" => names.idle(),
+                idle => idle,
+            };
             Some(Found {
-                idle: idle(limit.spec.mode, &limit.metadata).to_owned(),
+                idle: idle.to_owned(),
                 coming_back: used,
                 decay: limit.spec.decay,
                 ..found(slots, &status.ledger, own_namespace)
@@ -55,7 +66,16 @@ pub(crate) async fn status(client: &Client, own_namespace: &str, wanted: &Wanted
         // The object is unreadable (typically permission denied), so leave its state unknown.
         Err(_) => {}
     }
-    status
+    (status, names)
+}
+
+fn name_status<A>(spec: &ConcurrencyLimitSpec, status: &LedgerStatus<A>) -> NameStatus {
+    let Ok(spec) = limit_spec(spec.clone()) else {
+        return NameStatus::default();
+    };
+    let mut leases = status.leases.iter().chain(&status.adopted);
+    let has_unnamed_holder = leases.any(|lease| lease.slot_names.is_empty());
+    NameStatus::new(&spec, status.schema.into(), has_unnamed_holder)
 }
 
 /// Converts a level to whole slots, rounding as the ledger does.

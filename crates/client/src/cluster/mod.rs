@@ -35,12 +35,12 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use crate::data::{ConnectError, LimitStatus, Wanted};
-use crate::store::{ClaimAt, ClaimVersion, NewClaim, Store, StoreError, Swap, Watched};
+use crate::store::{ClaimAt, ClaimVersion, NameStatus, NewClaim, Store, StoreError, Swap, Watched};
 use sluice_api::key::QualifiedKey;
 use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_api::lock::{Lock, LockSpec};
 use sluice_api::names;
-use sluice_api::{SlotClaim, claim};
+use sluice_api::{SlotClaim, claim, slot_names};
 
 use apiserver::{JSON, JSON_PATCH, MERGE_PATCH};
 use connect::AuthClient;
@@ -140,12 +140,14 @@ impl Cluster {
         created.await.map_err(|error| store_error(error, true))
     }
 
-    /// Creates the limit or lock with this key. `build` constructs the object from its name.
+    /// Creates the limit or lock with this key. `build` constructs the object from its name, and
+    /// `options` is appended to the query string. Returns the server's version of the object.
     async fn create_for<K>(
         &self,
         key: &str,
+        options: &str,
         build: impl FnOnce(&str) -> K,
-    ) -> Result<(), StoreError>
+    ) -> Result<Value, StoreError>
     where
         K: kube::Resource<DynamicType = ()> + Serialize + Send + Sync,
     {
@@ -153,10 +155,9 @@ impl Cluster {
         let parsed = parsed.map_err(|why| StoreError::Invalid(why.to_string()))?;
         let namespace = parsed.namespace.as_ref().unwrap_or(&self.namespace);
         let path = K::url_path(&(), Some(namespace));
-        let path = format!("{path}?fieldManager={}", names::FIELD_MANAGER);
+        let path = format!("{path}?fieldManager={}{options}", names::FIELD_MANAGER);
         let object = build(&parsed.key.object_name());
-        let _: IgnoredAny = call(&self.client, Method::POST, &path, JSON, Some(&object)).await?;
-        Ok(())
+        call(&self.client, Method::POST, &path, JSON, Some(&object)).await
     }
 
     /// Patches a claim, provided that its UID and session match and its renewal number equals
@@ -312,16 +313,35 @@ impl Store for Cluster {
     }
 
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
-        self.create_for(key, |name| ConcurrencyLimit::new(name, spec.clone()))
-            .await
+        let limit = |name: &str| ConcurrencyLimit::new(name, spec.clone());
+        let is_named = spec.checked_names().and_then(|names| match names {
+            Some(_) => slot_names::check_key(key).map(|()| true),
+            None => Ok(false),
+        });
+        if is_named.map_err(|why| StoreError::Invalid(format!("limit {key}: {why}")))? {
+            // An outdated CRD prunes the names. Detect that in a dry run, so that no unnamed limit
+            // is left behind for the next attempt to use.
+            let accepted = self.create_for(key, "&dryRun=All", limit).await?;
+            if accepted.pointer("/spec/slotNames").is_none() {
+                return Err(StoreError::Invalid(format!(
+                    "cannot create limit {key}: the cluster's CRDs do not support slot names; upgrade Sluice and its CRDs"
+                )));
+            }
+        }
+        self.create_for(key, "", limit).await.map(drop)
     }
 
     async fn create_lock(&self, key: &str, spec: &LockSpec) -> Result<(), StoreError> {
-        self.create_for(key, |name| Lock::new(name, spec.clone()))
-            .await
+        let lock = |name: &str| Lock::new(name, spec.clone());
+        self.create_for(key, "", lock).await.map(drop)
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
+        let statuses = self.limit_statuses_with_names(wanted).await;
+        statuses.into_iter().map(|(status, _)| status).collect()
+    }
+
+    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
         let reads = wanted
             .iter()
             .map(|wanted| limits::status(&self.client, &self.namespace, wanted).boxed());
@@ -389,6 +409,41 @@ mod tests {
         let store = Cluster::of(Client::new(server, "default"), None);
         let (_, obstacles) = explain::explain(&store, &[], Default::default(), Some("c")).await;
         obstacles.ahead
+    }
+
+    /// Creates a limit on a mock server that responds with `stored` as its spec. Also returns
+    /// whether each request was a dry run.
+    async fn create(
+        spec: &ConcurrencyLimitSpec,
+        stored: Value,
+    ) -> (Result<(), StoreError>, Vec<bool>) {
+        let (sender, dry_runs) = std::sync::mpsc::channel();
+        let server = tower::service_fn(move |request: Request<Body>| {
+            let query = request.uri().query().unwrap();
+            sender.send(query.ends_with("&dryRun=All")).unwrap();
+            let body = Body::from(json!({"spec": stored}).to_string().into_bytes());
+            async { Ok::<_, tower::BoxError>(Response::new(body)) }
+        });
+        let store = Cluster::of(Client::new(server, "default"), None);
+        let created = store.create_limit("env", spec).await;
+        (created, dry_runs.try_iter().collect())
+    }
+
+    #[tokio::test]
+    async fn a_named_limit_is_not_created_if_the_crd_prunes_its_names() {
+        let named = ConcurrencyLimitSpec::with_names(["amber"]);
+        assert_eq!(
+            create(&named, json!(named)).await,
+            (Ok(()), vec![true, false])
+        );
+        let plain = ConcurrencyLimitSpec::with_slots(1);
+        assert_eq!(create(&plain, json!(plain)).await, (Ok(()), vec![false]));
+        let (pruned, dry_runs) = create(&named, json!(plain)).await;
+        assert!(
+            matches!(&pruned, Err(StoreError::Invalid(why)) if why.contains("upgrade Sluice")),
+            "{pruned:?}"
+        );
+        assert_eq!(dry_runs, [true]);
     }
 
     #[tokio::test]

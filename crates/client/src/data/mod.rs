@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `plan`, `pod`, `keys` | request options and their client-side validation |
 //! | `granted`, `lease_state` | fencing tokens; whether a holder's lease is still valid |
+//! | `slot_names` | the names in a grant, and their lookup by key |
 //! | `limit_status`, `obstacles` | limit snapshots, and why a request is not granted |
 //! | `error`, `connect_error`, `access_error` | error types |
 //! | `clock`, `backoff`, `random` | time, retry delays and unique names |
@@ -24,6 +25,7 @@ mod plan;
 mod pod;
 pub mod random;
 mod seeded_bug;
+mod slot_names;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -43,6 +45,8 @@ pub use obstacles::{Explanation, Obstacles};
 pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};
 pub use pod::{Pod, PodUnknown};
 pub use seeded_bug::SeededBug;
+pub(crate) use slot_names::NameQuery;
+pub use slot_names::{GrantedNames, NameError};
 
 /// Locks the mutex, ignoring poisoning.
 pub(crate) fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

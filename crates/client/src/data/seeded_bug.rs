@@ -13,4 +13,6 @@ pub enum SeededBug {
     GrantReleasedUnused,
     /// Every waiting acquisition creates its claim immediately.
     UnboundedPendingClaims,
+    /// A pooled claim with slot names ignores recalls, so it keeps a paused name.
+    PausedNameReused,
 }

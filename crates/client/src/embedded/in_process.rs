@@ -9,7 +9,7 @@ use super::requests::new_stored_claim;
 use super::store::{Embedded, notify_losses};
 use super::stored_claim::StoredClaim;
 use crate::convert::claim_grant;
-use crate::data::Token;
+use crate::data::{GrantedNames, Token};
 use crate::store::{
     AtOnce, ClaimVersion, Direct, DirectId, Holder, NewClaim, Pace, StoreError, Take,
 };
@@ -45,6 +45,14 @@ impl Direct for Embedded {
                 .iter()
                 .map(|lease| Token::from(&claim_grant(lease, 1)))
                 .collect()
+        })
+    }
+
+    fn slot_names(&self, id: &DirectId) -> GrantedNames {
+        self.shared.with(|server| {
+            let stored = server.stored(&id.0);
+            let leases = stored.map_or(&[][..], StoredClaim::leases);
+            leases.iter().map(|lease| claim_grant(lease, 1)).collect()
         })
     }
 

@@ -4,6 +4,7 @@ use super::server::{EmbeddedServer, limit_key};
 use super::store::NAMESPACE;
 use crate::convert::api_decay;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
+use crate::store::NameStatus;
 use sluice_api::key::QualifiedKey;
 use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
 
@@ -11,29 +12,44 @@ use sluice_core::{LimitKind, LimitObject, Mode, Parsed};
 const HOLDERS_MAX: usize = 100;
 
 /// Returns the state of one limit or lock.
-pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> LimitStatus {
+pub(super) fn status(server: &EmbeddedServer, wanted: &Wanted) -> (LimitStatus, NameStatus) {
     let kind = match wanted.lock {
         true => LimitKind::Lock,
         false => LimitKind::Limit,
     };
-    let mut status = LimitStatus::of(wanted);
+    let (mut status, mut names) = (LimitStatus::of(wanted), NameStatus::default());
     let Ok(key) = QualifiedKey::parse(&wanted.key) else {
-        return status;
+        return (status, names);
     };
     let namespace = key.namespace.as_deref().unwrap_or(NAMESPACE);
     match server.limit(&limit_key(kind, namespace, &key.key.object_name())) {
         None => status.missing = true,
-        Some(limit) => status.found = Some(found(server, kind, limit)),
+        Some(limit) => {
+            names = name_status(limit).unwrap_or_default();
+            status.found = Some(found(server, kind, limit, &names));
+        }
     }
-    status
+    (status, names)
 }
 
-fn found(server: &EmbeddedServer, kind: LimitKind, limit: &LimitObject) -> Found {
+fn name_status(limit: &LimitObject) -> Option<NameStatus> {
+    let (spec, status) = (limit.spec.read()?, limit.status.read()?);
+    let has_unnamed_holder = status.entries().any(|lease| lease.names().is_empty());
+    Some(NameStatus::new(spec, status.schema, has_unnamed_holder))
+}
+
+fn found(
+    server: &EmbeddedServer,
+    kind: LimitKind,
+    limit: &LimitObject,
+    names: &NameStatus,
+) -> Found {
     let mut found = Found {
         slots: match (kind, &limit.spec) {
             (LimitKind::Limit, Parsed::Read(spec)) => i64::try_from(spec.capacity).ok(),
             _ => None,
         },
+        idle: names.idle().to_owned(),
         ..Found::default()
     };
     if let Some(spec) = limit.spec.read() {

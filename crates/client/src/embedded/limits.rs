@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::server::limit_key;
 use super::store::NAMESPACE;
+use crate::convert::limit_spec;
 use crate::data::whole_seconds;
 use sluice_api::key::{BadKey, Key};
 use sluice_api::limit::{ConcurrencyLimitSpec, Decay, PerWorker};
 use sluice_api::lock::LockSpec;
+use sluice_api::slot_names::{BadSlotNames, check_key};
 use sluice_api::spec::MAX_SLOTS;
 use sluice_core::{LimitKey, LimitKind, LimitSpec};
 
@@ -27,6 +29,7 @@ use sluice_core::{LimitKey, LimitKind, LimitSpec};
 ///         .slots("matlab", 2)
 ///         .rate("api", 5, Duration::from_secs(1))
 ///         .family("db", 5)
+///         .named("staging", ["amber", "birch"])
 ///         .lock("deploy"),
 /// )?;
 /// # drop(client);
@@ -36,7 +39,8 @@ use sluice_core::{LimitKey, LimitKind, LimitSpec};
 #[derive(Clone, Debug, Default)]
 #[must_use = "limits have no effect until they are passed to a client"]
 pub struct Limits {
-    pub(super) limits: BTreeMap<String, ConcurrencyLimitSpec>,
+    /// An error is reported when the store is created.
+    pub(super) limits: BTreeMap<String, Result<ConcurrencyLimitSpec, BadSlotNames>>,
     pub(super) locks: BTreeMap<String, LockSpec>,
 }
 
@@ -75,10 +79,39 @@ impl Limits {
         self.limit(key, spec)
     }
 
+    /// Adds a limit with one slot for each name. Holders read their name with
+    /// [`Slots::name`](crate::Slots::name).
+    ///
+    /// `names` is a list of 1 to 1,000 distinct names, or one inclusive range such as `["0..3"]`.
+    /// If it is invalid, creating the client fails with [`EmbeddedError::Spec`].
+    pub fn named(
+        mut self,
+        key: impl Into<String>,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        self.limits.insert(key.into(), named_spec(names));
+        self
+    }
+
+    /// Adds a [family](Limits::family) in which each worker has one slot for each name. `names` is
+    /// interpreted as in [`Limits::named`].
+    pub fn named_family(
+        mut self,
+        key: impl Into<String>,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let spec = named_spec(names).map(|spec| ConcurrencyLimitSpec {
+            per_worker: Some(PerWorker::default()),
+            ..spec
+        });
+        self.limits.insert(key.into(), spec);
+        self
+    }
+
     /// Adds a limit with the same spec as on a cluster. If a key is added twice, the last spec
     /// wins.
     pub fn limit(mut self, key: impl Into<String>, spec: ConcurrencyLimitSpec) -> Self {
-        self.limits.insert(key.into(), spec);
+        self.limits.insert(key.into(), Ok(spec));
         self
     }
 
@@ -200,6 +233,30 @@ pub(super) fn ledger_key(kind: LimitKind, key: &str) -> Result<LimitKey, Embedde
     }
 }
 
+/// Validates the spec of the limit with this key, and converts it to the ledger's spec.
+pub(super) fn checked_spec(key: &str, spec: ConcurrencyLimitSpec) -> Result<LimitSpec, String> {
+    let spec = limit_spec(spec)?;
+    if spec.names.is_some() {
+        check_key(key).map_err(|why| why.to_string())?;
+    }
+    Ok(spec)
+}
+
+/// Checks that an API server would accept this change to a limit's slots or names.
+pub(super) fn check_update(old: &LimitSpec, new: LimitSpec) -> Result<LimitSpec, String> {
+    let count = new.names.as_ref().map(|names| names.list().len());
+    let slots = i32::try_from(new.capacity).unwrap_or(i32::MAX);
+    match count {
+        None if old.names.is_some() => {
+            Err("slot names cannot be removed: keep the names, or use a new limit".to_owned())
+        }
+        Some(names) if usize::try_from(slots).is_ok_and(|slots| slots > names) => {
+            Err(BadSlotNames::TooManySlots { slots, names }.to_string())
+        }
+        _ => Ok(new),
+    }
+}
+
 /// Adds the kind and key to a spec conversion error.
 pub(super) fn checked(
     kind: LimitKind,
@@ -215,6 +272,17 @@ pub(super) fn checked(
 
 fn spec(slots: u32) -> ConcurrencyLimitSpec {
     ConcurrencyLimitSpec::with_slots(saturating_i32(slots))
+}
+
+/// Rejects an empty list, which a spec cannot distinguish from a limit without names.
+fn named_spec(
+    names: impl IntoIterator<Item = impl Into<String>>,
+) -> Result<ConcurrencyLimitSpec, BadSlotNames> {
+    let spec = ConcurrencyLimitSpec::with_names(names);
+    match spec.slot_names.is_empty() {
+        true => Err(BadSlotNames::Empty),
+        false => Ok(spec),
+    }
 }
 
 fn saturating_i32(slots: u32) -> i32 {

@@ -8,13 +8,16 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 
 use super::limit_status::status;
+use super::limits::checked_spec;
 use super::server::{EmbeddedServer, limit_key};
 use super::store::{Embedded, NAMESPACE};
 use super::stored_claim::StoredClaim;
 use super::watch;
-use crate::convert::{claim_mentions, limit_spec, lock_spec, wants_of};
+use crate::convert::{claim_mentions, lock_spec, wants_of};
 use crate::data::{LimitStatus, Wanted};
-use crate::store::{ClaimAt, ClaimVersion, Direct, NewClaim, Store, StoreError, Swap, Watched};
+use crate::store::{
+    ClaimAt, ClaimVersion, Direct, NameStatus, NewClaim, Store, StoreError, Swap, Watched,
+};
 use sluice_api::claim::{
     ClaimKind, ClaimLock, ClaimSlots, MAX_SEQ_STEP, MIN_LEASE_DURATION_SECONDS, SlotClaimSpec,
 };
@@ -273,7 +276,7 @@ impl Store for Embedded {
     }
 
     async fn create_limit(&self, key: &str, spec: &ConcurrencyLimitSpec) -> Result<(), StoreError> {
-        let spec = limit_spec(spec.clone()).map_err(StoreError::Invalid)?;
+        let spec = checked_spec(key, spec.clone()).map_err(StoreError::Invalid)?;
         self.create_limit(LimitKind::Limit, key, spec)
     }
 
@@ -283,6 +286,11 @@ impl Store for Embedded {
     }
 
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus> {
+        let statuses = self.limit_statuses_with_names(wanted).await;
+        statuses.into_iter().map(|(status, _)| status).collect()
+    }
+
+    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
         self.shared
             .with(|server| wanted.iter().map(|wanted| status(server, wanted)).collect())
     }

@@ -6,9 +6,9 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::limits::{EmbeddedError, Limits, checked, ledger_key};
+use super::limits::{EmbeddedError, Limits, check_update, checked, checked_spec, ledger_key};
 use super::server::{EmbeddedServer, Losses};
-use crate::convert::{limit_spec, lock_spec};
+use crate::convert::lock_spec;
 use crate::data::locked;
 use sluice_api::limit::ConcurrencyLimitSpec;
 use sluice_core::{LimitKind, LimitSpec, Micros, Now, Tick};
@@ -77,7 +77,9 @@ impl Embedded {
         inner.server.advance(now);
         for (key, spec) in limits.limits {
             let at = ledger_key(LimitKind::Limit, &key)?;
-            let spec = checked(LimitKind::Limit, &key, limit_spec(spec))?;
+            let spec = spec.map_err(|why| why.to_string());
+            let spec = spec.and_then(|spec| checked_spec(&key, spec));
+            let spec = checked(LimitKind::Limit, &key, spec)?;
             inner.server.create_limit(at, spec);
         }
         for (key, spec) in limits.locks {
@@ -97,14 +99,28 @@ impl Embedded {
 
     /// Changes the number of slots of a limit. Lowering it below the number held does not revoke
     /// any slots.
+    ///
+    /// A limit with slot names serves its first `slots` names, and cannot have more slots than
+    /// names.
     pub fn set_slots(&self, key: &str, slots: u32) -> Result<(), EmbeddedError> {
         let slots = u64::from(slots);
         self.change(key, |spec| spec.capacity = slots)
     }
 
-    /// Replaces the spec of a limit.
+    /// Replaces the spec of a limit. As on a cluster, its slot names can be changed or paused, but
+    /// not all removed.
+    ///
+    /// ```
+    /// use sluice::client::{Embedded, LimitTemplate, Limits};
+    ///
+    /// let embedded = Embedded::new(Limits::new().named("staging", ["amber", "birch"]))?;
+    /// let mut spec = LimitTemplate::with_names(["amber", "birch"]);
+    /// spec.paused_names.insert("amber".into(), "disk full".into());
+    /// embedded.set_limit("staging", spec)?;
+    /// # Ok::<(), sluice::client::EmbeddedError>(())
+    /// ```
     pub fn set_limit(&self, key: &str, spec: ConcurrencyLimitSpec) -> Result<(), EmbeddedError> {
-        let spec = checked(LimitKind::Limit, key, limit_spec(spec))?;
+        let spec = checked(LimitKind::Limit, key, checked_spec(key, spec))?;
         self.change(key, |now| *now = spec)
     }
 
@@ -121,13 +137,14 @@ impl Embedded {
     fn change(&self, key: &str, change: impl FnOnce(&mut LimitSpec)) -> Result<(), EmbeddedError> {
         let at = ledger_key(LimitKind::Limit, key)?;
         self.shared.with(|server| {
-            let spec = server.limit(&at).and_then(|limit| limit.spec.read());
-            let Some(mut spec) = spec.cloned() else {
+            let Some(old) = server.limit(&at).and_then(|limit| limit.spec.read()) else {
                 return Err(EmbeddedError::Missing {
                     key: key.to_owned(),
                 });
             };
+            let mut spec = old.clone();
             change(&mut spec);
+            let spec = checked(LimitKind::Limit, key, check_update(old, spec))?;
             server.edit_limit(&at, spec);
             Ok(())
         })

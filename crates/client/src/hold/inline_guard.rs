@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use super::{EventKind, EventSink, Hold, Intent};
-use crate::data::{Loss, ReleaseError, Stamp, Token};
+use crate::data::{GrantedNames, Loss, ReleaseError, Stamp, Token};
 use crate::store::{DirectId, Holder, Store};
 
 /// A callback that applies the final [`Intent`] to the slots. It is called once, without holding
@@ -54,6 +54,17 @@ impl InlineGuard {
         match &self.backing {
             BackingClaim::Store(id, _) => id.as_str().to_owned(),
             BackingClaim::Claim { hold, .. } => hold.uid(),
+        }
+    }
+
+    pub(super) fn slot_names(&self) -> GrantedNames {
+        match &self.backing {
+            BackingClaim::Store(id, store) => {
+                let store = store.direct();
+                store.map(|store| store.slot_names(id)).unwrap_or_default()
+            }
+            // A claim with names has one copy, so each use gets all of its names.
+            BackingClaim::Claim { hold, .. } => hold.slot_names(),
         }
     }
 

@@ -327,11 +327,16 @@ impl ClaimLease {
         self.lose(Loss::Gone);
     }
 
-    /// Applies a version of the claim from a response or the watch.
-    pub(crate) fn observe(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, jitter: f64) {
+    /// Records the number of concurrent uses that this version of the claim allows.
+    pub(crate) fn record_recall(&mut self, claim: &ClaimVersion) {
         let allowed = claim.status.allowed_copies;
         let allowed = allowed.and_then(|copies| u32::try_from(copies).ok());
         self.allowed = self.allowed.min(allowed.unwrap_or(u32::MAX));
+    }
+
+    /// Applies a version of the claim from a response or the watch.
+    pub(crate) fn observe(&mut self, claim: &ClaimVersion, session: &str, now: Stamp, jitter: f64) {
+        self.record_recall(claim);
         self.copies_observed = self.copies_observed.min(claim.spec.copies.unwrap_or(1));
         // A clone of this process, in a cloned machine, has the same session.
         if claim.spec.session != session || !self.sequence.observe(claim.spec.renew.seq) {

@@ -23,7 +23,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::data::{Clock, LeaseState, Loss, ReleaseError, Stamp, Token, Wanted, locked};
+use crate::data::{
+    Clock, GrantedNames, LeaseState, Loss, ReleaseError, Stamp, Token, Wanted, locked,
+};
 use crate::store::Holder as _;
 use sluice_api::Decay;
 
@@ -77,6 +79,7 @@ impl<T: Clone> LazyWatch<T> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Grant {
     pub(crate) tokens: Vec<Token>,
+    pub(crate) slot_names: GrantedNames,
     /// The tokens recorded for the claim in its limits and locks, which are the highest of the
     /// granted range.
     pub(crate) recorded_tokens: Vec<i64>,
@@ -330,6 +333,15 @@ impl Hold {
                 drop(state);
                 inline.tokens()
             }
+        }
+    }
+
+    /// Returns the names of the granted slots.
+    pub(crate) fn slot_names(&self) -> GrantedNames {
+        let inline = self.state().inline.clone();
+        match inline {
+            None => self.grant(|it| it.slot_names.clone()),
+            Some(inline) => inline.slot_names(),
         }
     }
 

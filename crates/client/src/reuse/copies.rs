@@ -31,11 +31,18 @@ struct SharedClaim {
     used: AtomicU32,
     /// The number of copies that this client still has.
     copies: AtomicU32,
+    /// Set only by a seeded bug.
+    ignores_recalls: bool,
 }
 
 impl ReusedClaim {
     /// Splits a granted claim into its copies.
-    pub(super) fn split(pool: &Arc<str>, hold: Arc<Hold>, slots: Slots) -> Vec<Self> {
+    pub(super) fn split(
+        pool: &Arc<str>,
+        hold: Arc<Hold>,
+        slots: Slots,
+        ignores_recalls: bool,
+    ) -> Vec<Self> {
         let copies = hold.grant(|it| it.copies).max(1);
         let claim = Arc::new(SharedClaim {
             uid: hold.uid(),
@@ -43,6 +50,7 @@ impl ReusedClaim {
             slots,
             used: AtomicU32::new(0),
             copies: AtomicU32::new(copies),
+            ignores_recalls,
         });
         let indices = (0..copies).filter_map(|index| usize::try_from(index).ok());
         let copy = |index| Self {
@@ -73,19 +81,31 @@ impl ReusedClaim {
 
     /// Returns the number of copies that the controller has recalled.
     pub(super) fn surplus(&self) -> u32 {
+        if self.claim.ignores_recalls {
+            return 0;
+        }
         let copies = self.claim.copies.load(Ordering::Acquire);
         copies.saturating_sub(self.claim.hold.allowed())
     }
 
     /// Returns whether another acquisition may use this copy.
     pub(super) fn is_usable(&self) -> bool {
+        self.has_uses_left() && self.surplus() == 0
+    }
+
+    /// Returns whether a copy that was just granted may serve an acquisition. The first copy does
+    /// so even after a recall; otherwise a client that is slow to observe its grants would starve.
+    pub(super) fn is_usable_once(&self) -> bool {
+        self.has_uses_left() && (self.index == 0 || self.surplus() == 0)
+    }
+
+    fn has_uses_left(&self) -> bool {
         let hold = &self.claim.hold;
         // Leave enough uses for every copy to start one concurrently.
         let copies = self.claim.copies.load(Ordering::Acquire);
         let used = self.claim.used.load(Ordering::Acquire);
         used.saturating_add(copies) <= hold.grant(|it| it.uses)
             && hold.lease_state() == Some(LeaseState::Held)
-            && self.surplus() == 0
     }
 
     /// Records one use of the claim, and returns the number of uses left.

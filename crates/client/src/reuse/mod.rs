@@ -4,7 +4,9 @@
 //! Each pooled claim has a task that renews and releases it like any other. Each acquisition that
 //! borrows it gets an inline guard, which is valid as long as the claim is. A claim may hold
 //! several *copies* of the request, each serving one acquisition at a time. When another request is
-//! waiting, the controller recalls copies, and they are released after their current uses.
+//! waiting, the controller recalls copies, and they are released after their current uses. A
+//! claim with slot names has one copy, and is also recalled when one of its names is paused or
+//! retired.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -205,7 +207,9 @@ impl ReuseCache {
         match claim {
             Ok((Some(hold), slots)) => {
                 let uses = hold.grant(|it| it.uses);
-                let copies = ReusedClaim::split(pool, hold, slots);
+                let ignores_recalls = self.engine.has_bug(SeededBug::PausedNameReused)
+                    && !hold.slot_names().is_empty();
+                let copies = ReusedClaim::split(pool, hold, slots, ignores_recalls);
                 let mut pools = self.pools();
                 pools.on_granted(pool, order, copies.len(), self.engine.now());
                 if uses == 1 {
@@ -240,7 +244,11 @@ impl ReuseCache {
         let pool = Arc::clone(copy.pool());
         loop {
             let is_closing = self.engine.is_closed() || self.is_disabled.load(Ordering::Acquire);
-            let reusable = copy.is_usable() && !is_closing;
+            let is_usable = match is_new {
+                true => copy.is_usable_once(),
+                false => copy.is_usable(),
+            };
+            let reusable = is_usable && !is_closing;
             let hold = Arc::clone(copy.hold());
             let check_in = if is_new {
                 ClaimPools::check_in_granted

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::{Store, StoreError};
+use super::{NameStatus, Store, StoreError};
 use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
 use sluice_api::claim::ClaimPhase;
 use sluice_core::{Reason, ahead_in, unread};
@@ -45,8 +45,8 @@ pub(crate) async fn explain(
     waited: Duration,
     claim: Option<&str>,
 ) -> (String, Obstacles) {
-    let (limits, reported) = read_state(store, wanted, claim).await;
-    let text = detail(waited, &limits, reported.as_ref());
+    let ((limits, names), reported) = read_state(store, wanted, claim).await;
+    let text = detail(waited, &limits, &names, reported.as_ref());
     let ahead = reported.and_then(|reported| reported.ahead);
     (text, Obstacles { limits, ahead })
 }
@@ -58,9 +58,9 @@ pub(crate) async fn brief(
     waited: Duration,
     claim: Option<&str>,
 ) -> String {
-    let (mut limits, status) = read_state(store, wanted, claim).await;
+    let ((mut limits, names), status) = read_state(store, wanted, claim).await;
     abbreviate(&mut limits);
-    detail(waited, &limits, status.as_ref())
+    detail(waited, &limits, &names, status.as_ref())
 }
 
 /// Shows each holder that has a description by that description alone. Claim names are long and
@@ -79,8 +79,9 @@ async fn read_state(
     store: &dyn Store,
     wanted: &[Wanted],
     claim: Option<&str>,
-) -> (Vec<LimitStatus>, Option<StatusMessage>) {
-    let reads = futures::future::join(statuses(store, wanted), status_message(store, claim));
+) -> ((Vec<LimitStatus>, Vec<NameStatus>), Option<StatusMessage>) {
+    let limits = statuses_with_names(store, wanted);
+    let reads = futures::future::join(limits, status_message(store, claim));
     let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
     read.unwrap_or_default()
 }
@@ -130,14 +131,23 @@ pub(crate) async fn check_responds(
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
-    let mut statuses = store.limit_statuses(wanted).await;
+    statuses_with_names(store, wanted).await.0
+}
+
+/// Like [`statuses`], but also returns the state of each limit's slot names, in the same order.
+async fn statuses_with_names(
+    store: &dyn Store,
+    wanted: &[Wanted],
+) -> (Vec<LimitStatus>, Vec<NameStatus>) {
+    let read = store.limit_statuses_with_names(wanted).await;
+    let (mut statuses, names): (Vec<LimitStatus>, _) = read.into_iter().unzip();
     let found = statuses
         .iter_mut()
         .filter_map(|status| status.found.as_mut());
     let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
     let lookups = lookups.map(|held_by| load_description(store, held_by));
     futures::future::join_all(lookups).await;
-    statuses
+    (statuses, names)
 }
 
 /// Fills in a holder's description from its claim, if the claim is readable.
@@ -156,14 +166,23 @@ pub(crate) async fn load_description(store: &dyn Store, held_by: &mut HeldBy) {
 }
 
 /// Formats the explanation for a request that has waited for `waited`.
-fn detail(waited: Duration, statuses: &[LimitStatus], reported: Option<&StatusMessage>) -> String {
+fn detail(
+    waited: Duration,
+    statuses: &[LimitStatus],
+    names: &[NameStatus],
+    reported: Option<&StatusMessage>,
+) -> String {
     if let Some(reported) = reported
         && !explains(statuses, reported.reason)
     {
         return reported.message.clone();
     }
-    let mut parts: Vec<String> = statuses.iter().filter_map(status).collect();
-    if is_controller_absent(waited, statuses) {
+    let paused = |index| names.get(index).and_then(NameStatus::paused);
+    let parts = statuses.iter().enumerate();
+    let parts = parts.filter_map(|(index, limit)| status(limit, paused(index)));
+    let mut parts: Vec<String> = parts.collect();
+    let has_paused_names = names.iter().any(|it| it.paused().is_some());
+    if is_controller_absent(waited, statuses, has_paused_names) {
         parts.push(NO_CONTROLLER.to_owned());
     }
     if parts.is_empty() {
@@ -174,15 +193,20 @@ fn detail(waited: Duration, statuses: &[LimitStatus], reported: Option<&StatusMe
 }
 
 /// Returns whether no controller appears to be running. A running controller counts waiting
-/// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`].
-fn is_controller_absent(waited: Duration, statuses: &[LimitStatus]) -> bool {
+/// requests within [`COUNTED_WITHIN`] and grants free slots within [`GRANTED_WITHIN`]. A slot whose
+/// name is paused is not free.
+fn is_controller_absent(
+    waited: Duration,
+    statuses: &[LimitStatus],
+    has_paused_names: bool,
+) -> bool {
     let mut found = statuses.iter().filter_map(|status| status.found.as_ref());
     let uncounted = found.clone().any(|it| it.waiting == 0);
     let is_free =
         |it: &Found| it.held == 0 && it.coming_back == 0 && it.waiting == 0 && it.idle.is_empty();
     let free =
         !statuses.is_empty() && found.clone().count() == statuses.len() && found.all(is_free);
-    waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free
+    waited >= COUNTED_WITHIN && uncounted || waited >= GRANTED_WITHIN && free && !has_paused_names
 }
 
 /// Returns whether the statuses alone explain the reason that the controller reported.
@@ -201,7 +225,7 @@ fn explains(statuses: &[LimitStatus], reason: Reason) -> bool {
         && (statuses.iter().any(stops) || for_capacity && statuses.iter().any(is_full))
 }
 
-fn status(status: &LimitStatus) -> Option<String> {
+fn status(status: &LimitStatus, paused_names: Option<&str>) -> Option<String> {
     let what = &status.what;
     if status.missing {
         return Some(format!("{what} does not exist"));
@@ -221,13 +245,15 @@ fn status(status: &LimitStatus) -> Option<String> {
         None if found.held == 0 => "not held".to_owned(),
         None => "held".to_owned(),
     };
+    let paused = paused_names.map(|names| format!(", paused: {names}"));
     Some(format!(
-        "{what}: {held}{}{}",
+        "{what}: {held}{}{}{}",
         holders(found),
         match found.waiting {
             0 => String::new(),
             waiting => format!(", {waiting} waiting"),
-        }
+        },
+        paused.unwrap_or_default()
     ))
 }
 
@@ -253,6 +279,16 @@ fn holders(found: &Found) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::name_status::tests::named;
+
+    /// Explains a wait for limits without slot names.
+    fn detail(
+        waited: Duration,
+        limits: &[LimitStatus],
+        reported: Option<&StatusMessage>,
+    ) -> String {
+        super::detail(waited, limits, &[], reported)
+    }
 
     fn holder(number: u32) -> HeldBy {
         HeldBy {
@@ -393,6 +429,22 @@ mod tests {
             detail(SOON, &[hidden], None),
             "permission denied reading limit own/api, and the controller has not reported a reason yet"
         );
+    }
+
+    #[test]
+    fn a_limit_with_a_paused_name_is_not_reported_as_free() {
+        let spec = named(2, &[("1", "disk full")]);
+        let names = [NameStatus::new(&spec, sluice_core::NAMES_SCHEMA, false)];
+        let unused = [limit(Found {
+            slots: Some(2),
+            ..Found::default()
+        })];
+        assert_eq!(
+            super::detail(GRANTED_WITHIN, &unused, &names, None),
+            r#"limit api: 0 of 2 slots are held, paused: 1 ("disk full")"#
+        );
+        // A running controller would have counted the request by now.
+        assert!(super::detail(COUNTED_WITHIN, &unused, &names, None).ends_with(NO_CONTROLLER));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ClaimVersion, NewClaim, StoreError};
+pub use crate::data::GrantedNames;
 use crate::data::{Loss, Token};
 use sluice_api::claim::SlotClaimSpec;
 use sluice_core::Uid;
@@ -95,6 +96,12 @@ pub trait Direct: Debug + Send + Sync {
 
     /// Returns the fencing tokens of the claim.
     fn tokens(&self, id: &DirectId) -> Vec<Token>;
+
+    /// Returns the slot names of the claim.
+    fn slot_names(&self, id: &DirectId) -> GrantedNames {
+        let _ = id;
+        GrantedNames::default()
+    }
 
     /// Releases the claim.
     fn give_back(&self, id: &DirectId);

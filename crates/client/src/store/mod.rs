@@ -9,10 +9,12 @@
 //! | `claim` | the claim types for creates, reads, writes and watches |
 //! | `in_process` | the synchronous extension for in-process stores |
 //! | `explain` | why a request is not granted, as a message and as values |
+//! | `name_status` | how slot names restrict a limit's grants |
 
 mod claim;
 pub(crate) mod explain;
 pub mod in_process;
+mod name_status;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -29,6 +31,7 @@ pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
 #[doc(hidden)]
 pub use in_process as at_once;
 pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};
+pub use name_status::NameStatus;
 
 /// An error from a store request, including an unknown outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -194,6 +197,13 @@ pub trait Store: Debug + Send + Sync + 'static {
 
     /// Reads the state of these limits and locks, as far as the caller has permission.
     async fn limit_statuses(&self, wanted: &[Wanted]) -> Vec<LimitStatus>;
+
+    /// Like [`Store::limit_statuses`], but also returns the state of each limit's slot names if the
+    /// store knows it.
+    async fn limit_statuses_with_names(&self, wanted: &[Wanted]) -> Vec<(LimitStatus, NameStatus)> {
+        let statuses = self.limit_statuses(wanted).await.into_iter();
+        statuses.map(|it| (it, NameStatus::default())).collect()
+    }
 
     /// Returns the poll interval for a lock that a caller is waiting for.
     fn look_pause(&self) -> Duration {

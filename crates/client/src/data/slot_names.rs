@@ -1,0 +1,215 @@
+//! The slot names of a grant, and their lookup by key.
+//!
+//! Tested through the guard by `tests/sdk_shared/names.rs`.
+
+use std::collections::BTreeMap;
+
+use super::{Loss, Token, Wanted};
+use sluice_api::claim::ClaimGrant;
+use sluice_api::key::quoted;
+use sluice_api::slot_names::{first_segment, group_names};
+
+/// The error returned by [`Slots::name`](crate::Slots::name) and
+/// [`Slots::names`](crate::Slots::names).
+///
+/// ```
+/// use sluice::client::{Client, NameError, Wait as _};
+///
+/// let slots = Client::embedded([("matlab", 2)])?.concurrency("matlab").acquire().wait()?;
+/// assert!(matches!(slots.name("matlab"), Err(NameError::Unnamed { .. })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NameError {
+    /// The request included no limit with this key.
+    #[error("no slot name for {}: no such limit was requested; {}", quoted(.key), suggest(.held))]
+    NotRequested {
+        /// The key that was looked up.
+        key: String,
+        /// The keys of the limits that are held.
+        held: Vec<String>,
+    },
+    /// The limit does not exist, and the request ignores missing limits.
+    #[error(
+        "no slot name for {}: the limit does not exist and was skipped; create it with slot names",
+        quoted(.key)
+    )]
+    Missing {
+        /// The key that was looked up.
+        key: String,
+    },
+    /// The slots were granted without names.
+    #[error(
+        "no slot name for {}: its slots were granted without names; set spec.slotNames on the limit and acquire again, \
+         or upgrade the controller and its CRDs if it is already set",
+        quoted(.key)
+    )]
+    Unnamed {
+        /// The key that was looked up.
+        key: String,
+    },
+    /// One name was expected, but several are held.
+    #[error(
+        "no single slot name for {}: {} names are held; use names() to get all of them",
+        quoted(.key),
+        .names.len()
+    )]
+    Several {
+        /// The key that was looked up.
+        key: String,
+        /// The names.
+        names: Vec<String>,
+    },
+    /// The slots were lost, so another holder may have their names.
+    #[error("the slots were lost: {0}; another holder may have their names, so acquire them again")]
+    Lost(Loss),
+}
+
+fn suggest(held: &[String]) -> String {
+    match held {
+        [] => "add it to the request".to_owned(),
+        held => format!("add it to the request, or use one of: {}", held.join(", ")),
+    }
+}
+
+/// The names that a claim was granted. They are fixed for the lifetime of the claim.
+#[derive(Clone, Debug, Default)]
+pub struct GrantedNames(Vec<ClaimGrant>);
+
+impl FromIterator<ClaimGrant> for GrantedNames {
+    fn from_iter<I: IntoIterator<Item = ClaimGrant>>(grants: I) -> Self {
+        let named = grants.into_iter().filter(|it| !it.slot_names.is_empty());
+        Self(named.collect())
+    }
+}
+
+impl GrantedNames {
+    /// Returns whether no limit granted a name.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the names grouped by the first segment of their limit's key.
+    pub(crate) fn by_segment(&self) -> BTreeMap<String, Vec<String>> {
+        self.grouped(&|_| true)
+    }
+
+    /// Returns the names that a query selects: those of the limit with exactly that key if it has
+    /// any, or else those of all limits below the key.
+    pub(crate) fn find(&self, query: &NameQuery<'_>) -> Option<Vec<String>> {
+        let exact = self.grouped(&|it| query.is_exact(&it.namespace, &it.key));
+        let groups = match exact.is_empty() {
+            true => self.grouped(&|it| query.covers(&it.namespace, &it.key)),
+            false => exact,
+        };
+        // All keys that a query selects have the same first segment.
+        groups.into_values().next()
+    }
+
+    fn grouped(&self, select: &dyn Fn(&ClaimGrant) -> bool) -> BTreeMap<String, Vec<String>> {
+        let grants = self.0.iter().filter(|it| select(it));
+        let grants = grants.map(|it| (&*it.namespace, &*it.key, &*it.slot_names));
+        let mut groups = BTreeMap::new();
+        for (segment, names) in group_names(grants, |key| first_segment(key).to_owned()) {
+            groups.insert(segment, names.into_iter().map(str::to_owned).collect());
+        }
+        groups
+    }
+}
+
+/// A key or its leading segments, optionally prefixed with a namespace.
+pub(crate) struct NameQuery<'a> {
+    text: &'a str,
+    /// The namespace of the claim.
+    own_namespace: &'a str,
+}
+
+impl<'a> NameQuery<'a> {
+    pub(crate) fn new(text: &'a str, own_namespace: &'a str) -> Self {
+        Self {
+            text,
+            own_namespace,
+        }
+    }
+
+    /// Explains why the query selects no name of a grant with these tokens and skipped limits.
+    pub(crate) fn error(&self, tokens: &[Token], missing: &[Wanted]) -> NameError {
+        let key = self.text.to_owned();
+        let limits = tokens.iter().filter(|it| !it.lock);
+        let is_skipped = |wanted: &Wanted| {
+            let (namespace, key) = self.qualify(&wanted.key);
+            !wanted.lock && self.covers(namespace, key)
+        };
+        if limits.clone().any(|it| self.covers(&it.namespace, &it.key)) {
+            NameError::Unnamed { key }
+        } else if missing.iter().any(is_skipped) {
+            NameError::Missing { key }
+        } else {
+            let held = limits.map(|it| it.key.clone()).collect();
+            NameError::NotRequested { key, held }
+        }
+    }
+
+    fn qualify(&self, key: &'a str) -> (&'a str, &'a str) {
+        key.split_once('/').unwrap_or((self.own_namespace, key))
+    }
+
+    fn is_exact(&self, namespace: &str, key: &str) -> bool {
+        self.qualify(self.text) == (namespace, key)
+    }
+
+    /// Returns whether the query is this key or its leading segments. A query without a namespace
+    /// matches in every namespace, as the pod annotation does.
+    fn covers(&self, namespace: &str, key: &str) -> bool {
+        let (required, prefix) = self.text.split_once('/').unwrap_or((namespace, self.text));
+        let rest = key.strip_prefix(prefix).filter(|_| required == namespace);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn grant(namespace: &str, key: &str, names: &[&str]) -> ClaimGrant {
+        let grant = json!({
+            "kind": "ConcurrencyLimit", "namespace": namespace, "key": key, "uid": "u", "slots": 1, "token": 1,
+            "slotNames": names,
+        });
+        serde_json::from_value(grant).unwrap()
+    }
+
+    #[test]
+    fn an_exact_key_takes_precedence_over_leading_segments() {
+        let granted = GrantedNames::from_iter([
+            grant("own", "gpu:b:x", &["4"]),
+            grant("own", "gpu:a", &["2", "3"]),
+            grant("own", "gpu", &[]),
+            grant("own", "gpus", &["9"]),
+            grant("own", "env", &["amber"]),
+            grant("shared", "env", &["birch"]),
+            grant("shared", "db:eu", &["first"]),
+        ]);
+        for (key, expected) in [
+            ("gpu", Some("2,3,4")),
+            ("gpu:a", Some("2,3")),
+            ("gpu:b", Some("4")),
+            ("own/gpu:b:x", Some("4")),
+            ("env", Some("amber")),
+            ("shared/env", Some("birch")),
+            ("db", Some("first")),
+            ("shared/db", Some("first")),
+            ("own/db", None),
+            ("gp", None),
+            ("gpu:", None),
+            ("", None),
+        ] {
+            let found = granted.find(&NameQuery::new(key, "own"));
+            assert_eq!(found.map(|it| it.join(",")).as_deref(), expected, "{key}");
+        }
+        assert_eq!(granted.by_segment()["env"], ["amber", "birch"]);
+    }
+}

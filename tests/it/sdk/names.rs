@@ -1,0 +1,56 @@
+//! Tests named slots on pooled and pod-bound claims, which an embedded client does not have.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::stage::{builder, client, finish_empty};
+use crate::support::World;
+
+async fn staging(prefix: &str) -> World {
+    let world = World::new(prefix).await;
+    let spec = json!({"slots": 3, "slotNames": ["amber", "birch", "cedar"]});
+    world.granting("staging", spec).await;
+    world
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loop_reuses_its_claim_and_concurrent_tasks_get_different_names() {
+    let world = staging("names-reuse").await;
+    let client = client(&world).await;
+    let (mut claims, mut pairs) = (BTreeSet::new(), BTreeSet::new());
+    for _ in 0..200 {
+        let slots = client.concurrency("staging").acquire().await.unwrap();
+        claims.insert(slots.claim());
+        pairs.insert((slots.claim(), slots.name("staging").unwrap()));
+        slots.release().await.unwrap();
+    }
+    assert!(claims.len() <= 3, "{claims:?}");
+    assert_eq!(pairs.len(), claims.len(), "{pairs:?}");
+    // On an unnamed limit, these would be copies of one claim.
+    let all = (0..3).map(|_| client.concurrency("staging").acquire());
+    let all = futures::future::try_join_all(all).await.unwrap();
+    let names: BTreeSet<String> = all.iter().map(|it| it.name("staging").unwrap()).collect();
+    assert_eq!(Vec::from_iter(names), ["amber", "birch", "cedar"]);
+    drop((all, client));
+    finish_empty(world, "staging").await;
+}
+
+#[tokio::test]
+async fn a_restarted_container_gets_the_same_name() {
+    let world = staging("names-restart").await;
+    let pod = world.pod_of_program("w").await;
+    let connect = || builder(&world).pod(pod.clone()).own_claims().connect();
+    let previous = connect().await.unwrap();
+    let slots = previous.concurrency("staging").acquire().await.unwrap();
+    let (uid, name) = (slots.uid(), slots.name("staging").unwrap());
+    // Closing with slots held leaves the claim as a crash would.
+    previous.close(Duration::ZERO).await;
+    drop(slots);
+    let restarted = connect().await.unwrap();
+    let slots = restarted.concurrency("staging").acquire().await.unwrap();
+    assert_eq!((slots.uid(), slots.name("staging").unwrap()), (uid, name));
+    slots.release().await.unwrap();
+    finish_empty(world, "staging").await;
+}
