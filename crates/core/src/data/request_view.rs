@@ -3,10 +3,10 @@
 //! The shell parses the object. The raw annotations are retained as well, because the patch that
 //! opens the gate tests their exact values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::bounds::REQUEST_KB;
+use super::bounds::{REQUEST_KB, REQUEST_NAMES_MAX};
 use super::claim_view::{ClaimView, Reuse};
 use super::ids::{Amount, Attempt, HolderKind, Name, Token, Uid, Version};
 use super::job_view::JobView;
@@ -142,6 +142,19 @@ pub struct GrantedLease {
     pub token: Token,
     /// The names of the slots, if a named limit granted them.
     pub slot_names: Option<SlotNames>,
+}
+
+impl GrantedLease {
+    /// Returns the names if there is a distinct one for each slot. A holder with any other record
+    /// counts as unnamed.
+    pub(crate) fn valid_names(&self) -> Option<&SlotNames> {
+        self.slot_names.as_ref().filter(|names| {
+            let units = self.amount.units();
+            units <= REQUEST_NAMES_MAX
+                && u64::try_from(names.len()) == Ok(units)
+                && (units == 1 || names.iter().collect::<BTreeSet<_>>().len() == names.len())
+        })
+    }
 }
 
 /// The phase of a pod.

@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Limit;
-use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{
     Amount, Lease, LimitObject, LimitSpec, LimitState, NAMES_SCHEMA, Name, NamedSlots, SlotNames,
     Uid, Units,
@@ -126,26 +125,13 @@ impl Limit {
         })
     }
 
-    /// Returns the names under which a running holder is counted, given those in its grant record.
-    /// Names that do not identify each of its slots are discarded, which blocks the limit.
+    /// Returns the names to write for a queued adoption. The spec may have changed since it was
+    /// queued, so this is decided for each write.
     ///
     /// A limit without names in its spec records none. It would otherwise switch to format 3, and
-    /// under older CRDs it would rewrite the pruned lease indefinitely.
-    pub(crate) fn adoptable_names<'a>(
-        &self,
-        recorded: Option<&'a SlotNames>,
-        amount: Amount,
-    ) -> Option<&'a SlotNames> {
-        let is_valid = |names: &&SlotNames| {
-            let count = match names.len() {
-                1 => 1,
-                _ => names.iter().collect::<BTreeSet<_>>().len(),
-            };
-            count == names.len()
-                && Units::try_from(count) == Ok(amount.units())
-                && amount.units() <= REQUEST_NAMES_MAX
-        };
-        recorded.filter(|_| self.is_named()).filter(is_valid)
+    /// older CRDs would prune them anyway.
+    pub(super) fn adopted_names(&self, lease: &Lease) -> Option<SlotNames> {
+        lease.slot_names.clone().filter(|_| self.is_named())
     }
 
     /// Voids all queued and in-flight grants if `object` adds names to this limit. They were
@@ -190,7 +176,8 @@ impl Limit {
     }
 }
 
-fn has_names(object: &LimitObject) -> bool {
+/// Returns `true` if the spec of `object` lists slot names.
+pub(super) fn has_names(object: &LimitObject) -> bool {
     object.spec.read().is_some_and(|spec| spec.names.is_some())
 }
 

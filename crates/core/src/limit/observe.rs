@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::names::has_names;
 use super::{Limit, LimitDelta, RecountPhase, Tombstone};
 use crate::data::{
     Admits, Epoch, FamilySpec, Lease, LimitObject, LimitState, Name, Tick, Uid, Units,
@@ -132,7 +133,8 @@ impl Limit {
         let old = std::mem::replace(&mut self.held, held);
         // A lease makes a tentative one redundant, unless the holder may be using other names.
         self.adds.retain(|uid, new| {
-            let differs = |held: &Arc<Lease>| held.slot_names != new.lease.slot_names;
+            let differs =
+                |held: &Arc<Lease>| has_names(object) && held.slot_names != new.lease.slot_names;
             !new.is_unconfirmed || self.held.get(uid).is_none_or(differs)
         });
         self.removes

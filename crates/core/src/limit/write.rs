@@ -213,7 +213,10 @@ impl Limit {
             floor = floor.max(token);
             next.leases.retain(|other| other.uid != *uid);
             next.adopted.retain(|other| other.uid != *uid);
-            adopted.push(lease(new, token, context));
+            adopted.push(Lease {
+                slot_names: self.adopted_names(&new.lease),
+                ..lease(new, token, context)
+            });
             draft.adds.insert(uid.clone());
         }
         let first_added = next.leases.len();

@@ -46,13 +46,13 @@ impl Request {
         };
         let mut leases = granted.leases.iter();
         if let Some(lease) = leases.clone().find(|lease| lease.limit == *key) {
-            let names = lease.slot_names.as_ref();
+            let names = lease.valid_names();
             return self.lease_of(limit, lease.amount, granted.attempt, lease.token, names);
         }
         // The holder never received a token from the limit that it was moved to, but it is still
         // using its names.
         let moved = leases.find(|lease| self.moved_to(lease, context).as_ref() == Some(key))?;
-        let names = moved.slot_names.as_ref();
+        let names = moved.valid_names();
         self.lease_of(limit, moved.amount, granted.attempt, Token(0), names)
     }
 
@@ -75,7 +75,7 @@ impl Request {
                 .encode()
                 .filter(|_| self.is_claim() || self.view.finalizer),
             comes_back: self.view.reuse().and_then(|reuse| reuse.comes_back),
-            slot_names: limit.adoptable_names(names, amount).cloned(),
+            slot_names: names.cloned(),
             ..self.new_lease(amount, attempt)
         };
         Some(NewLease {
@@ -206,6 +206,7 @@ impl Request {
         amount: Amount,
         names: Option<&SlotNames>,
     ) -> bool {
+        // A limit whose names were pruned cannot store any, so it must not keep rewriting leases.
         let compares_names = limit.is_named() && self.view.granted.is_some();
         let lease = limit.lease(self.uid());
         // A pooled claim may retain less than its lease (`copies.rs`).
@@ -230,7 +231,7 @@ impl Request {
         let is_durable = |lease: &GrantedLease| {
             let limit = context.limits.get(&lease.limit);
             let is_counted = |limit: &Limit| {
-                let names = limit.adoptable_names(lease.slot_names.as_ref(), lease.amount);
+                let names = lease.valid_names();
                 self.is_counted(limit, granted.attempt, lease.amount, names)
                     && !(limit.is_named() && limit.is_unconfirmed(self.uid()))
             };

@@ -10,7 +10,7 @@ use crate::testing::helpers::{
     world_of,
 };
 use crate::testing::random::family;
-use crate::testing::server::limit;
+use crate::testing::server::{Change, entries, limit};
 use crate::testing::world::World;
 use crate::testing::{claim, limit_spec, named_spec, pod, set_names, set_paused};
 use crate::*;
@@ -404,6 +404,23 @@ fn grants_in_flight_are_planned_again_when_names_are_added() {
                 .reuse()
                 .is_none_or(|it| it.copies == 1)
         );
+    }
+}
+
+#[test]
+fn a_queued_adoption_is_written_with_names_if_the_limit_has_gained_them() {
+    let mut world = world(&[("env", 2)]);
+    create(&mut world, running("one", "b"));
+    let writes = world.controllers[0].ledger.writes;
+    step_until(&mut world, |it| it.controllers[0].ledger.writes > writes);
+    let from = world.server.log.len();
+    change(&mut world, "env", |it| set_names(it, "a,b"));
+    assert_eq!(world.controllers[0].ledger.take_stats().conflicts, 1);
+    assert_eq!(listed(&status(&world, "env").leases), ["one=b"]);
+    for entry in &world.server.log[from..] {
+        if let Change::Limit { now: Some(now), .. } = &entry.change {
+            assert!(entries(now).all(|lease| lease.slot_names.is_some()));
+        }
     }
 }
 
