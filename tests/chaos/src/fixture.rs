@@ -17,13 +17,13 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The slots of every limit at the end, so that every request fits. No pod asks for more.
 pub(crate) const SLOTS_MAX: i32 = 8;
-/// The limit that users delete and create again.
+/// The limit that users delete and create again. It has named slots.
 pub(crate) const COMES_AND_GOES: &str = "come";
-/// The name of the family.
+/// The name of the family. It has named slots.
 pub(crate) const FAMILY: &str = "build";
 /// The limit whose slots are freed only with proof.
 pub(crate) const PROOF: &str = "proof";
-/// The limit that few pods ask for, so that claims are granted soon.
+/// The limit that few pods ask for, so that claims are granted soon. It has named slots.
 pub(crate) const TOOL: &str = "tool";
 /// The limit whose slots come back with time.
 pub(crate) const RATED: &str = "api";
@@ -320,7 +320,13 @@ pub(crate) fn spec_of(name: &str) -> Value {
         RATED => json!({"slots": 6, "settleSeconds": 1, "decay": {"slots": 6, "perSeconds": 1}}),
         // A request may name the family three times, so it may ask for three slots.
         FAMILY => {
-            json!({"slots": 3, "settleSeconds": 1, "perWorker": {"idleSeconds": 3, "maxWorkers": 8}})
+            json!({
+                "slots": 3, "slotNames": ["a", "b", "c"], "settleSeconds": 1,
+                "perWorker": {"idleSeconds": 3, "maxWorkers": 8},
+            })
+        }
+        COMES_AND_GOES | TOOL => {
+            json!({"slots": 6, "slotNames": [format!("1..{SLOTS_MAX}")], "settleSeconds": 1})
         }
         _ => json!({"slots": 6, "settleSeconds": 1}),
     }

@@ -52,6 +52,8 @@ pub struct Report {
     pub claims: usize,
     /// How often something was taken for a rate, counted in the same way.
     pub takes: usize,
+    /// The number of leases that were granted with slot names, counted in the same way.
+    pub named: usize,
     /// How often a program believed to hold for a while.
     pub beliefs: usize,
     /// How many of these times a program used a claim that it had used before.
@@ -77,6 +79,7 @@ impl Report {
         self.grants += other.grants;
         self.claims += other.claims;
         self.takes += other.takes;
+        self.named += other.named;
         self.beliefs += other.beliefs;
         self.reuses += other.reuses;
         self.versions += other.versions;
@@ -95,6 +98,7 @@ impl fmt::Display for Report {
             grants,
             claims,
             takes,
+            named,
             beliefs,
             reuses,
             versions,
@@ -107,7 +111,8 @@ impl fmt::Display for Report {
         write!(
             formatter,
             "{counts}\n\
-             {grants} pods and {claims} claims granted, {takes} takes for a rate, {versions} versions of objects in \
+             {grants} pods and {claims} claims granted, {takes} takes for a rate, {named} named leases, \
+             {versions} versions of objects in \
              {segments} segments judged, and {beliefs} beliefs of holders, {reuses} of them in a claim that was used before\n\
              longest recovery {recovery_seconds:.0} s after the last fault, first grant {resumed_seconds:.1} s after an \
              outage at most\n\
@@ -208,12 +213,13 @@ async fn on(
         keep(plane.directory(), &segments)?;
     }
     let summaries: Vec<_> = segments.iter().map(|it| it.history.summary()).collect();
-    let takes = summaries.iter().flat_map(|it| it.limits.values());
+    let limits = || summaries.iter().flat_map(|it| it.limits.values());
     Ok(Report {
         counts: tally.counts(),
         grants: summaries.iter().map(|it| it.grants).sum(),
         claims: summaries.iter().map(|it| it.claims).sum(),
-        takes: takes.map(|it| it.takes).sum(),
+        takes: limits().map(|it| it.takes).sum(),
+        named: limits().map(|it| it.named).sum(),
         beliefs: believed.len(),
         reuses: believed.len().saturating_sub(claims_of(&believed)),
         versions: segments.iter().map(|it| it.history.versions().len()).sum(),

@@ -173,8 +173,16 @@ impl Users {
                     json!({"metadata": {"labels": {"touched": self.dice.u32(..).to_string()}}});
                 self.patch_limit(limit, &label).await;
             }
-            _ => {}
+            _ => self.pause_or_resume_name().await,
         }
+    }
+
+    /// Pauses or resumes one of two names. With all its slots, the limit still fits every request.
+    async fn pause_or_resume_name(&mut self) {
+        let name = self.dice.u8(1..=2).to_string();
+        let reason = self.dice.bool().then_some("broken");
+        self.edit_limit(TOOL, json!({"pausedNames": {(name): reason}}))
+            .await;
     }
 
     async fn delete(&self, pod: &str, how: &DeleteParams) {

@@ -63,6 +63,7 @@ async fn nothing_is_granted_twice_and_no_request_is_forgotten() {
         ("grants", report.grants, 50.0),
         ("claims", report.claims, 25.0),
         ("takes for a rate", report.takes, 25.0),
+        ("named leases", report.named, 25.0),
         ("beliefs", report.beliefs, 10.0),
         ("reuses", report.reuses, 100.0),
     ] {
