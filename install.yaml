@@ -17,7 +17,7 @@ kind: Namespace
 metadata:
   name: sluice-system
 ---
-# A drain evicts one replica at a time, so that another one can take over at once.
+# A drain evicts one replica at a time, so that another can take over immediately.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -91,33 +91,33 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A number of slots that pods share. A pod that asks for slots
-          is scheduled when it has them. The limit `gpu--worker-1` is written `gpu:worker-1`
-          in annotations.
+        description: ConcurrencyLimit is a pool of slots shared by pods. A pod that
+          requests slots is not scheduled until they are granted. Annotations refer
+          to the limit `gpu--worker-1` as `gpu:worker-1`.
         properties:
           spec:
             default: {}
-            description: Spec of a `ConcurrencyLimit`.
+            description: Desired configuration of a `ConcurrencyLimit`.
             properties:
               allowedNamespaces:
                 default:
                   from: Same
-                description: Namespaces whose pods may take slots. By default only
-                  the namespace of the limit.
+                description: Namespaces whose pods can use this limit. Defaults to
+                  the limit's namespace only.
                 properties:
                   from:
                     default: Same
-                    description: '`Same` (default): only its own namespace. `All`:
-                      every namespace. `Selector`: its own, and those whose labels
-                      match `selector`.'
+                    description: How namespaces are selected. `Same` (default) allows
+                      only the object's namespace. `All` allows every namespace. `Selector`
+                      allows the object's namespace and those whose labels match `selector`.
                     enum:
                     - Same
                     - All
                     - Selector
                     type: string
                   selector:
-                    description: 'Labels of the namespaces that are allowed; needed
-                      with `from: Selector`, not read otherwise. An empty selector
+                    description: 'Label selector for the allowed namespaces. Required
+                      with `from: Selector` and ignored otherwise. An empty selector
                       matches every namespace.'
                     nullable: true
                     properties:
@@ -164,20 +164,19 @@ spec:
                     type: object
                 type: object
               decay:
-                description: 'Makes this a rate limit: this many slots come back in
-                  this many seconds. Slots that are held start to come back after
-                  their release.'
+                description: Refill rate. If set, this is a rate limit. Held slots
+                  start to refill after they are released.
                 nullable: true
                 properties:
                   perSeconds:
                     default: 1
-                    description: In how many seconds.
+                    description: Length of the period in seconds.
                     format: int32
                     maximum: 86400
                     minimum: 1
                     type: integer
                   slots:
-                    description: How many slots come back.
+                    description: Number of slots refilled per period.
                     format: int32
                     maximum: 1000000
                     minimum: 1
@@ -186,9 +185,9 @@ spec:
                 - slots
                 type: object
               leaseDurationSeconds:
-                description: Longest time in seconds that the grant of a claim lasts
-                  without a renewal. A claim may ask for less. By default a claim
-                  gets 60, and may ask for up to 3600.
+                description: Maximum number of seconds that a claim's grant lasts
+                  without a renewal. A claim can request less. By default, a claim
+                  gets 60 and can request up to 3600.
                 format: int32
                 maximum: 86400
                 minimum: 15
@@ -196,15 +195,15 @@ spec:
                 type: integer
               lockDelaySeconds:
                 default: 0
-                description: Seconds that slots stay taken after the lease of a claim
-                  has expired, so that late requests of its holder can arrive.
+                description: Seconds that slots remain in use after a claim's lease
+                  expires, so that the holder's in-flight requests can complete.
                 format: int32
                 maximum: 86400
                 minimum: 0
                 type: integer
               maxSlotsPerNamespace:
-                description: Most slots that the pods and claims of one namespace
-                  may hold together. By default all of them.
+                description: Maximum number of slots that the pods and claims of one
+                  namespace can hold in total. Defaults to all slots.
                 format: int32
                 maximum: 1000000
                 minimum: 1
@@ -212,9 +211,9 @@ spec:
                 type: integer
               mode:
                 default: Active
-                description: '`Active` (default) grants free slots. `Paused` grants
-                  nothing new, and holders keep their slots. `Disabled` lets every
-                  pod start and counts no holders.'
+                description: Operating mode. `Active` (default) grants free slots.
+                  `Paused` stops new grants; holders keep their slots. `Disabled`
+                  lets every pod start and does not count holders.
                 enum:
                 - Active
                 - Paused
@@ -222,31 +221,31 @@ spec:
                 type: string
               order:
                 default: Backfill
-                description: 'Among waiting pods of the same priority: with `Backfill`
-                  (default), a pod that fits may overtake one that does not fit yet,
-                  until that one has waited `reserveAfterSeconds`. With `Strict`,
-                  no pod overtakes another.'
+                description: Queueing policy among waiting pods of equal priority.
+                  With `Backfill` (default), a pod that fits can overtake a blocked
+                  pod until that pod has waited `reserveAfterSeconds`. With `Strict`,
+                  no pod overtakes another.
                 enum:
                 - Strict
                 - Backfill
                 type: string
               perWorker:
-                description: Gives each worker a separate limit with this number of
+                description: If set, each worker gets a separate limit with `slots`
                   slots.
                 nullable: true
                 properties:
                   idleSeconds:
                     default: 600
-                    description: Seconds without holders and waiting pods after which
-                      the limit of a worker is deleted.
+                    description: Seconds without holders or waiting pods after which
+                      a worker's limit is deleted.
                     format: int32
                     maximum: 86400
                     minimum: 0
                     type: integer
                   maxWorkers:
                     default: 100
-                    description: Largest number of workers. Pods of further workers
-                      wait.
+                    description: Maximum number of workers. Pods of additional workers
+                      keep waiting.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -257,94 +256,95 @@ spec:
                       maximum: 1000000
                       minimum: 0
                       type: integer
-                    description: Number of slots for single workers, by name, instead
-                      of `spec.slots`.
+                    description: Number of slots for individual workers, by worker
+                      name. Overrides `spec.slots`.
                     maxProperties: 1000
                     type: object
                   podLabel:
                     default: sluice.dev/worker
-                    description: Label of the pod whose value is the worker's name.
-                      A pod without it waits.
+                    description: Pod label whose value is the worker's name. A pod
+                      without this label keeps waiting.
                     maxLength: 317
                     minLength: 1
                     type: string
                 type: object
               releasePolicy:
                 default: Presumed
-                description: 'When the end of a pod cannot be confirmed, because it
-                  was deleted by force or its node is lost: `Presumed` (default) releases
-                  its slots after `settleSeconds`, `Confirmed` keeps them until the
-                  end is confirmed or an operator releases them.'
+                description: Policy for a pod whose termination cannot be confirmed
+                  because it was force-deleted or its node is lost. `Presumed` (default)
+                  releases its slots after `settleSeconds`. `Confirmed` retains them
+                  until termination is confirmed or an operator releases them.
                 enum:
                 - Presumed
                 - Confirmed
                 type: string
               reserveAfterSeconds:
                 default: 60
-                description: 'With `order: Backfill`: seconds after which a blocked
-                  pod can no longer be overtaken, and free slots are kept for it.'
+                description: 'Seconds after which a blocked pod can no longer be overtaken
+                  and free slots are reserved for it. Applies only to `order: Backfill`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
                 type: integer
               settleSeconds:
                 default: 10
-                description: 'With `releasePolicy: Presumed`: seconds until the slots
-                  are released.'
+                description: 'Seconds to wait before releasing the slots of a pod
+                  whose termination is unconfirmed. Applies only to `releasePolicy:
+                  Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
                 type: integer
               sharing:
                 default: FirstCome
-                description: 'Among waiting pods of the same priority: with `FirstCome`
-                  (default), the one that was created first is next. With `Fair`,
-                  it is one of the namespace that holds the fewest slots.'
+                description: Fairness policy among waiting pods of equal priority.
+                  With `FirstCome` (default), the oldest pod is next. With `Fair`,
+                  the next pod is from the namespace that holds the fewest slots.
                 enum:
                 - FirstCome
                 - Fair
                 type: string
               slots:
                 default: 1
-                description: 'Number of slots, by default 1. Lowering it never evicts
-                  running pods: nothing new is granted until they fit. Leave it out
-                  of manifests if an autoscaler sets it.'
+                description: Number of slots. Defaults to 1. Lowering it never evicts
+                  running pods; new grants stop until usage is within the limit. Omit
+                  it from manifests if an autoscaler sets it.
                 format: int32
                 maximum: 1000000
                 minimum: 0
                 type: integer
             type: object
           status:
-            description: Status of a `ConcurrencyLimit`.
+            description: Current state of a `ConcurrencyLimit`. Written by the controller.
             nullable: true
             properties:
               adopted:
                 default: []
-                description: Holders that were found running and do not fit. Nothing
-                  is granted while there are any.
+                description: Holders that were found running but exceed the capacity.
+                  Nothing is granted while this list is not empty.
                 items:
-                  description: The record that a holder has its slots, or the lock.
+                  description: A record of the slots or lock granted to one holder.
                   properties:
                     attempt:
                       description: Attempt of the request that the lease belongs to.
-                        Not written for 0, the first one.
+                        Omitted for the first attempt, 0.
                       format: int64
                       minimum: 0
                       type: integer
                     comesBack:
-                      description: How fast the slots become available to their holder
-                        again, which has this part of the limit's rate.
+                      description: 'Share of the limit''s rate that is allotted to
+                        the holder: the rate at which the holder''s slots refill.'
                       nullable: true
                       properties:
                         perSeconds:
                           default: 1
-                          description: In how many seconds.
+                          description: Length of the period in seconds.
                           format: int32
                           maximum: 86400
                           minimum: 1
                           type: integer
                         slots:
-                          description: How many slots come back.
+                          description: Number of slots refilled per period.
                           format: int32
                           maximum: 1000000
                           minimum: 1
@@ -353,21 +353,21 @@ spec:
                       - slots
                       type: object
                     grantedAt:
-                      description: When it was granted.
+                      description: Time at which the lease was granted.
                       format: date-time
                       type: string
                     kind:
-                      description: 'What the holder is. Not written for a pod: a status
-                        may have a thousand leases.'
+                      description: Kind of the holder. Omitted for pods, to keep a
+                        status with up to 1000 leases small.
                       enum:
                       - Pod
                       - Claim
                       - Job
                       type: string
                     lingerSeconds:
-                      description: 'Seconds that the slots stay taken after the claim
-                        was deleted without a release. Of a holder that is gone: seconds
-                        that remain.'
+                      description: Seconds that the slots remain in use after the
+                        claim is deleted without being released. Once the holder is
+                        gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -379,38 +379,39 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: Namespace of the holder, where it is not that of
-                        the limit or lock.
+                      description: Namespace of the holder. Omitted if it is the namespace
+                        of the limit or lock.
                       maxLength: 63
                       nullable: true
                       type: string
                     rate:
-                      description: Taken from a limit with `decay` by a request that
-                        does not hold them. It becomes part of `level` after the request
-                        was granted.
+                      description: Whether the slots are consumed from a limit with
+                        `decay` rather than held. They are moved to `level` after
+                        the request is granted.
                       type: boolean
                     slots:
-                      description: How many slots it takes.
+                      description: Number of slots.
                       format: int32
                       maximum: 64000000
                       minimum: 1
                       type: integer
                     token:
-                      description: 'Fencing token: higher than that of every earlier
-                        lease of this key.'
+                      description: Fencing token. Higher than the token of every earlier
+                        lease for this key.
                       format: int64
                       maximum: 4503599627370496
                       minimum: 0
                       type: integer
                     uid:
-                      description: UID of the holder. Its name is only for display.
+                      description: UID of the holder. This identifies the holder;
+                        the name is informational.
                       maxLength: 64
                       minLength: 1
                       type: string
                     uses:
-                      description: For how many acquisitions its program may use it,
-                        one after the other; `token` is that of the last one. Not
-                        written for one.
+                      description: Number of consecutive acquisitions that the client
+                        can use this lease for; `token` belongs to the last one. Omitted
+                        if 1.
                       format: int32
                       maximum: 1000000
                       minimum: 1
@@ -427,13 +428,13 @@ spec:
                 x-kubernetes-list-type: atomic
               batch:
                 default: ""
-                description: Id of the write that made this status.
+                description: ID of the write that produced this status.
                 maxLength: 64
                 type: string
               conditions:
                 default: []
-                description: '`Ready` (also when all is taken), `Saturated`, `OverCommitted`,
-                  `Quarantined`, `Unguarded`.'
+                description: 'Current conditions: `Ready` (true even if all slots
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined` and `Unguarded`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -485,68 +486,70 @@ spec:
                 x-kubernetes-list-type: map
               epoch:
                 default: 0
-                description: Number of the leader's term; it never goes back.
+                description: Number of the leadership term in which this status was
+                  written. Never decreases.
                 format: int64
                 maximum: 4503599627370496
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: status.epoch may not go back
+                - message: status.epoch must not decrease
                   rule: self >= oldSelf
               fenced:
                 default: false
-                description: True once the pods that already ran have been counted.
-                  Nothing is granted before.
+                description: Whether the initial recount of already running pods is
+                  complete. Nothing is granted until it is.
                 type: boolean
               inUse:
                 default: 0
-                description: 'How much is held, adopted holders included: slots of
-                  a limit, holders of a lock.'
+                description: Number of slots in use for a limit, or number of holders
+                  for a lock. Includes adopted holders.
                 format: int32
                 minimum: 0
                 type: integer
               lastToken:
                 default: 0
-                description: Highest fencing token given out so far; it never goes
-                  back.
+                description: Highest fencing token issued so far. Never decreases.
                 format: int64
                 maximum: 4503599627370496
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: status.lastToken may not go back, nor the status be removed
+                - message: status.lastToken must not decrease, and the status must
+                    not be removed
                   rule: self >= oldSelf
               leader:
                 default: ""
-                description: The process that led in that term.
+                description: Identity of the controller process that was the leader
+                  in that term.
                 maxLength: 64
                 type: string
               leases:
                 default: []
-                description: The holders, and what each of them holds.
+                description: Leases of the current holders.
                 items:
-                  description: The record that a holder has its slots, or the lock.
+                  description: A record of the slots or lock granted to one holder.
                   properties:
                     attempt:
                       description: Attempt of the request that the lease belongs to.
-                        Not written for 0, the first one.
+                        Omitted for the first attempt, 0.
                       format: int64
                       minimum: 0
                       type: integer
                     comesBack:
-                      description: How fast the slots become available to their holder
-                        again, which has this part of the limit's rate.
+                      description: 'Share of the limit''s rate that is allotted to
+                        the holder: the rate at which the holder''s slots refill.'
                       nullable: true
                       properties:
                         perSeconds:
                           default: 1
-                          description: In how many seconds.
+                          description: Length of the period in seconds.
                           format: int32
                           maximum: 86400
                           minimum: 1
                           type: integer
                         slots:
-                          description: How many slots come back.
+                          description: Number of slots refilled per period.
                           format: int32
                           maximum: 1000000
                           minimum: 1
@@ -555,21 +558,21 @@ spec:
                       - slots
                       type: object
                     grantedAt:
-                      description: When it was granted.
+                      description: Time at which the lease was granted.
                       format: date-time
                       type: string
                     kind:
-                      description: 'What the holder is. Not written for a pod: a status
-                        may have a thousand leases.'
+                      description: Kind of the holder. Omitted for pods, to keep a
+                        status with up to 1000 leases small.
                       enum:
                       - Pod
                       - Claim
                       - Job
                       type: string
                     lingerSeconds:
-                      description: 'Seconds that the slots stay taken after the claim
-                        was deleted without a release. Of a holder that is gone: seconds
-                        that remain.'
+                      description: Seconds that the slots remain in use after the
+                        claim is deleted without being released. Once the holder is
+                        gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
@@ -581,38 +584,39 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: Namespace of the holder, where it is not that of
-                        the limit or lock.
+                      description: Namespace of the holder. Omitted if it is the namespace
+                        of the limit or lock.
                       maxLength: 63
                       nullable: true
                       type: string
                     rate:
-                      description: Taken from a limit with `decay` by a request that
-                        does not hold them. It becomes part of `level` after the request
-                        was granted.
+                      description: Whether the slots are consumed from a limit with
+                        `decay` rather than held. They are moved to `level` after
+                        the request is granted.
                       type: boolean
                     slots:
-                      description: How many slots it takes.
+                      description: Number of slots.
                       format: int32
                       maximum: 64000000
                       minimum: 1
                       type: integer
                     token:
-                      description: 'Fencing token: higher than that of every earlier
-                        lease of this key.'
+                      description: Fencing token. Higher than the token of every earlier
+                        lease for this key.
                       format: int64
                       maximum: 4503599627370496
                       minimum: 0
                       type: integer
                     uid:
-                      description: UID of the holder. Its name is only for display.
+                      description: UID of the holder. This identifies the holder;
+                        the name is informational.
                       maxLength: 64
                       minLength: 1
                       type: string
                     uses:
-                      description: For how many acquisitions its program may use it,
-                        one after the other; `token` is that of the last one. Not
-                        written for one.
+                      description: Number of consecutive acquisitions that the client
+                        can use this lease for; `token` belongs to the last one. Omitted
+                        if 1.
                       format: int32
                       maximum: 1000000
                       minimum: 1
@@ -628,19 +632,19 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               level:
-                description: What was taken from a limit with `decay` and has not
-                  come back yet.
+                description: Consumed capacity that has not been refilled yet. Set
+                  only for a limit with `decay`.
                 nullable: true
                 properties:
                   units:
-                    description: How much is used, in units of which `unitsPerSlot`
-                      are a slot. With whole numbers no fraction is lost.
+                    description: Consumed capacity in fixed-point units, which avoid
+                      rounding errors. One slot is `unitsPerSlot` units.
                     format: int64
                     maximum: 4503599627370496
                     minimum: 0
                     type: integer
                   unitsPerSlot:
-                    description: How many units a slot has.
+                    description: Number of units per slot.
                     format: int64
                     maximum: 4503599627370496
                     minimum: 1
@@ -656,47 +660,49 @@ spec:
                 type: integer
               open:
                 default: false
-                description: 'True while pods may have started uncounted because of
-                  `mode: Disabled`. Nothing is granted until they are counted.'
+                description: 'Whether pods may have started without being counted
+                  because of `mode: Disabled`. Nothing is granted until they are counted.'
                 type: boolean
               previousBatch:
                 default: ""
-                description: Id of the write before it.
+                description: ID of the preceding write.
                 maxLength: 64
                 type: string
               schema:
                 default: 0
-                description: Version of this record; 0 before the first write. A controller
-                  does not touch objects with a newer version than it knows.
+                description: Schema version of this status; 0 before the first write.
+                  A controller does not modify objects with a newer version than it
+                  supports.
                 format: int32
                 minimum: 0
                 type: integer
               selector:
                 default: sluice.dev/none,!sluice.dev/none
-                description: A selector that matches no pod. Autoscalers refuse to
-                  set the number of slots without one.
+                description: Label selector that matches no pod. Autoscalers require
+                  a selector to scale the number of slots.
                 maxLength: 253
                 nullable: true
                 type: string
               slots:
-                description: 'Number of slots that is in force: that of the spec when
-                  this status was written.'
+                description: 'Effective number of slots: the value of `spec.slots`
+                  when this status was written.'
                 format: int32
                 maximum: 1000000
                 minimum: 0
                 nullable: true
                 type: integer
               taken:
-                description: 'Of a limit with `decay`: how much is taken. That is
-                  what is held, and what was used and had not come back when this
-                  was written. `kubectl get` shows it.'
+                description: Number of slots that were held or not yet refilled when
+                  this status was written. Set only for a limit with `decay`. Displayed
+                  by `kubectl get`.
                 format: int32
                 minimum: 0
                 nullable: true
                 type: integer
               waiting:
                 default: 0
-                description: How many requests wait for it; up to five seconds old.
+                description: Number of waiting requests. Can be up to five seconds
+                  out of date.
                 format: int32
                 minimum: 0
                 type: integer
@@ -719,12 +725,13 @@ spec:
                 x-kubernetes-list-type: atomic
             type: object
             x-kubernetes-validations:
-            - message: a lease's token may not be above status.lastToken
+            - message: a lease's token must not exceed status.lastToken
               rule: '[self.lastToken].all(last, self.leases.all(l, l.token <= last))'
-            - message: a holder's uid may stand only once in leases and adopted
+            - message: a holder's uid must appear only once in leases and adopted
               rule: '(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i,
                 uid, {uid: i}).size() == self.leases.size() + self.adopted.size()'
-            - message: a new status.batch must name the one before it in status.previousBatch
+            - message: when status.batch changes, status.previousBatch must be its
+                previous value
               rule: self.previousBatch == oldSelf.batch || self.batch == oldSelf.batch
                 || oldSelf.batch == ''
             - message: status.leases and status.adopted are written by the controller
@@ -738,19 +745,21 @@ spec:
         title: ConcurrencyLimit
         type: object
         x-kubernetes-validations:
-        - message: 'the name must be a key: segments of a-z and 0-9 with single ''-''
-            or ''.'' between them, joined by ''--'''
+        - message: 'the name must be a valid key: segments of a-z and 0-9 separated
+            by a single ''-'' or ''.'', joined by ''--'''
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')
-        - message: 'spec.allowedNamespaces.from: Selector needs a selector'
+        - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from
+            is Selector
           rule: self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)
-        - message: leases and adopted holders may not exceed spec.slots; while they
-            do, nothing can be granted
+        - message: leases and adopted holders must not exceed spec.slots; no slots
+            can be granted while they do
           rule: '!has(self.status) || self.status.leases.size() == 0 || self.status.leases.map(l,
             l.slots).sum() + self.status.adopted.map(l, l.slots).sum() <= self.spec.slots
             || (has(oldSelf.status) && self.status.lastToken == oldSelf.status.lastToken
             && self.status.leases.map(l, l.slots).sum() <= oldSelf.status.leases.map(l,
             l.slots).sum())'
-        - message: status.lastToken may not go back, nor the status be removed
+        - message: status.lastToken must not decrease, and the status must not be
+            removed
           rule: '!has(oldSelf.status) || has(self.status)'
     served: true
     storage: true
@@ -801,32 +810,32 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A lock that one pod holds exclusively, or several pods share.
-          The lock `tag--etl` is written `tag:etl` in annotations.
+        description: Lock is a lock that one pod holds exclusively or several pods
+          share. Annotations refer to the lock `tag--etl` as `tag:etl`.
         properties:
           spec:
             default: {}
-            description: Spec of a `Lock`.
+            description: Desired configuration of a `Lock`.
             properties:
               allowedNamespaces:
                 default:
                   from: Same
-                description: Namespaces whose pods may take the lock. By default only
-                  its own namespace.
+                description: Namespaces whose pods can use this lock. Defaults to
+                  the lock's namespace only.
                 properties:
                   from:
                     default: Same
-                    description: '`Same` (default): only its own namespace. `All`:
-                      every namespace. `Selector`: its own, and those whose labels
-                      match `selector`.'
+                    description: How namespaces are selected. `Same` (default) allows
+                      only the object's namespace. `All` allows every namespace. `Selector`
+                      allows the object's namespace and those whose labels match `selector`.
                     enum:
                     - Same
                     - All
                     - Selector
                     type: string
                   selector:
-                    description: 'Labels of the namespaces that are allowed; needed
-                      with `from: Selector`, not read otherwise. An empty selector
+                    description: 'Label selector for the allowed namespaces. Required
+                      with `from: Selector` and ignored otherwise. An empty selector
                       matches every namespace.'
                     nullable: true
                     properties:
@@ -873,18 +882,18 @@ spec:
                     type: object
                 type: object
               idleSeconds:
-                description: The controller deletes the lock when nothing has held
-                  it or waited for it for this many seconds. For locks that programs
-                  create as they need them. By default a lock is never deleted.
+                description: Seconds without holders or waiting requests after which
+                  the controller deletes the lock. Intended for locks that clients
+                  create on demand. By default, a lock is never deleted.
                 format: int32
                 maximum: 86400
                 minimum: 1
                 nullable: true
                 type: integer
               leaseDurationSeconds:
-                description: Longest time in seconds that the grant of a claim lasts
-                  without a renewal. A claim may ask for less. By default a claim
-                  gets 60, and may ask for up to 3600.
+                description: Maximum number of seconds that a claim's grant lasts
+                  without a renewal. A claim can request less. By default, a claim
+                  gets 60 and can request up to 3600.
                 format: int32
                 maximum: 86400
                 minimum: 15
@@ -892,17 +901,17 @@ spec:
                 type: integer
               lockDelaySeconds:
                 default: 0
-                description: Seconds that the lock stays taken after the lease of
-                  a claim has expired, so that late requests of its holder can arrive.
+                description: Seconds that the lock remains held after a claim's lease
+                  expires, so that the holder's in-flight requests can complete.
                 format: int32
                 maximum: 86400
                 minimum: 0
                 type: integer
               mode:
                 default: Active
-                description: '`Active` (default) grants free slots. `Paused` grants
-                  nothing new, and holders keep their slots. `Disabled` lets every
-                  pod start and counts no holders.'
+                description: Operating mode. `Active` (default) grants the lock when
+                  it is available. `Paused` stops new grants; holders keep the lock.
+                  `Disabled` lets every pod start and does not count holders.
                 enum:
                 - Active
                 - Paused
@@ -910,74 +919,74 @@ spec:
                 type: string
               order:
                 default: Backfill
-                description: 'Among waiting pods of the same priority: with `Backfill`
-                  (default), a pod may overtake a blocked one. With `Strict`, no pod
-                  does. In both, shared requests wait behind an earlier exclusive
-                  one.'
+                description: Queueing policy among waiting pods of equal priority.
+                  With `Backfill` (default), a pod can overtake a blocked pod. With
+                  `Strict`, no pod overtakes another. In both cases, shared requests
+                  wait behind an earlier exclusive request.
                 enum:
                 - Strict
                 - Backfill
                 type: string
               releasePolicy:
                 default: Presumed
-                description: 'When the end of a pod cannot be confirmed, because it
-                  was deleted by force or its node is lost: `Presumed` (default) releases
-                  the lock after `settleSeconds`, `Confirmed` keeps it until the end
-                  is confirmed or an operator releases it.'
+                description: Policy for a pod whose termination cannot be confirmed
+                  because it was force-deleted or its node is lost. `Presumed` (default)
+                  releases the lock after `settleSeconds`. `Confirmed` retains it
+                  until termination is confirmed or an operator releases it.
                 enum:
                 - Presumed
                 - Confirmed
                 type: string
               settleSeconds:
                 default: 10
-                description: 'With `releasePolicy: Presumed`: seconds until the lock
-                  is released.'
+                description: 'Seconds to wait before releasing the lock of a pod whose
+                  termination is unconfirmed. Applies only to `releasePolicy: Presumed`.'
                 format: int32
                 maximum: 86400
                 minimum: 0
                 type: integer
             type: object
           status:
-            description: What the controller keeps in the status of a limit or lock.
+            description: Current state of a limit or lock. Written by the controller.
             nullable: true
             properties:
               adopted:
                 default: []
-                description: Holders that were found running and do not fit. Nothing
-                  is granted while there are any.
+                description: Holders that were found running but exceed the capacity.
+                  Nothing is granted while this list is not empty.
                 items:
-                  description: The record that a holder has its slots, or the lock.
+                  description: A record of the slots or lock granted to one holder.
                   properties:
                     attempt:
                       description: Attempt of the request that the lease belongs to.
-                        Not written for 0, the first one.
+                        Omitted for the first attempt, 0.
                       format: int64
                       minimum: 0
                       type: integer
                     grantedAt:
-                      description: When it was granted.
+                      description: Time at which the lease was granted.
                       format: date-time
                       type: string
                     kind:
-                      description: 'What the holder is. Not written for a pod: a status
-                        may have a thousand leases.'
+                      description: Kind of the holder. Omitted for pods, to keep a
+                        status with up to 1000 leases small.
                       enum:
                       - Pod
                       - Claim
                       - Job
                       type: string
                     lingerSeconds:
-                      description: 'Seconds that the slots stay taken after the claim
-                        was deleted without a release. Of a holder that is gone: seconds
-                        that remain.'
+                      description: Seconds that the slots remain in use after the
+                        claim is deleted without being released. Once the holder is
+                        gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
                       nullable: true
                       type: integer
                     mode:
-                      description: '`Exclusive`: alone. `Shared`: together with other
-                        shared holders.'
+                      description: Lock mode. `Exclusive` allows no other holders.
+                        `Shared` allows other shared holders.
                       enum:
                       - Shared
                       - Exclusive
@@ -988,27 +997,28 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: Namespace of the holder, where it is not that of
-                        the limit or lock.
+                      description: Namespace of the holder. Omitted if it is the namespace
+                        of the limit or lock.
                       maxLength: 63
                       nullable: true
                       type: string
                     token:
-                      description: 'Fencing token: higher than that of every earlier
-                        lease of this key.'
+                      description: Fencing token. Higher than the token of every earlier
+                        lease for this key.
                       format: int64
                       maximum: 4503599627370496
                       minimum: 0
                       type: integer
                     uid:
-                      description: UID of the holder. Its name is only for display.
+                      description: UID of the holder. This identifies the holder;
+                        the name is informational.
                       maxLength: 64
                       minLength: 1
                       type: string
                     uses:
-                      description: For how many acquisitions its program may use it,
-                        one after the other; `token` is that of the last one. Not
-                        written for one.
+                      description: Number of consecutive acquisitions that the client
+                        can use this lease for; `token` belongs to the last one. Omitted
+                        if 1.
                       format: int32
                       maximum: 1000000
                       minimum: 1
@@ -1025,13 +1035,13 @@ spec:
                 x-kubernetes-list-type: atomic
               batch:
                 default: ""
-                description: Id of the write that made this status.
+                description: ID of the write that produced this status.
                 maxLength: 64
                 type: string
               conditions:
                 default: []
-                description: '`Ready` (also when all is taken), `Saturated`, `OverCommitted`,
-                  `Quarantined`, `Unguarded`.'
+                description: 'Current conditions: `Ready` (true even if all slots
+                  are in use), `Saturated`, `OverCommitted`, `Quarantined` and `Unguarded`.'
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1083,78 +1093,80 @@ spec:
                 x-kubernetes-list-type: map
               epoch:
                 default: 0
-                description: Number of the leader's term; it never goes back.
+                description: Number of the leadership term in which this status was
+                  written. Never decreases.
                 format: int64
                 maximum: 4503599627370496
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: status.epoch may not go back
+                - message: status.epoch must not decrease
                   rule: self >= oldSelf
               fenced:
                 default: false
-                description: True once the pods that already ran have been counted.
-                  Nothing is granted before.
+                description: Whether the initial recount of already running pods is
+                  complete. Nothing is granted until it is.
                 type: boolean
               inUse:
                 default: 0
-                description: 'How much is held, adopted holders included: slots of
-                  a limit, holders of a lock.'
+                description: Number of slots in use for a limit, or number of holders
+                  for a lock. Includes adopted holders.
                 format: int32
                 minimum: 0
                 type: integer
               lastToken:
                 default: 0
-                description: Highest fencing token given out so far; it never goes
-                  back.
+                description: Highest fencing token issued so far. Never decreases.
                 format: int64
                 maximum: 4503599627370496
                 minimum: 0
                 type: integer
                 x-kubernetes-validations:
-                - message: status.lastToken may not go back, nor the status be removed
+                - message: status.lastToken must not decrease, and the status must
+                    not be removed
                   rule: self >= oldSelf
               leader:
                 default: ""
-                description: The process that led in that term.
+                description: Identity of the controller process that was the leader
+                  in that term.
                 maxLength: 64
                 type: string
               leases:
                 default: []
-                description: The holders, and what each of them holds.
+                description: Leases of the current holders.
                 items:
-                  description: The record that a holder has its slots, or the lock.
+                  description: A record of the slots or lock granted to one holder.
                   properties:
                     attempt:
                       description: Attempt of the request that the lease belongs to.
-                        Not written for 0, the first one.
+                        Omitted for the first attempt, 0.
                       format: int64
                       minimum: 0
                       type: integer
                     grantedAt:
-                      description: When it was granted.
+                      description: Time at which the lease was granted.
                       format: date-time
                       type: string
                     kind:
-                      description: 'What the holder is. Not written for a pod: a status
-                        may have a thousand leases.'
+                      description: Kind of the holder. Omitted for pods, to keep a
+                        status with up to 1000 leases small.
                       enum:
                       - Pod
                       - Claim
                       - Job
                       type: string
                     lingerSeconds:
-                      description: 'Seconds that the slots stay taken after the claim
-                        was deleted without a release. Of a holder that is gone: seconds
-                        that remain.'
+                      description: Seconds that the slots remain in use after the
+                        claim is deleted without being released. Once the holder is
+                        gone, the number of seconds remaining.
                       format: int32
                       maximum: 259200
                       minimum: 0
                       nullable: true
                       type: integer
                     mode:
-                      description: '`Exclusive`: alone. `Shared`: together with other
-                        shared holders.'
+                      description: Lock mode. `Exclusive` allows no other holders.
+                        `Shared` allows other shared holders.
                       enum:
                       - Shared
                       - Exclusive
@@ -1165,27 +1177,28 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: Namespace of the holder, where it is not that of
-                        the limit or lock.
+                      description: Namespace of the holder. Omitted if it is the namespace
+                        of the limit or lock.
                       maxLength: 63
                       nullable: true
                       type: string
                     token:
-                      description: 'Fencing token: higher than that of every earlier
-                        lease of this key.'
+                      description: Fencing token. Higher than the token of every earlier
+                        lease for this key.
                       format: int64
                       maximum: 4503599627370496
                       minimum: 0
                       type: integer
                     uid:
-                      description: UID of the holder. Its name is only for display.
+                      description: UID of the holder. This identifies the holder;
+                        the name is informational.
                       maxLength: 64
                       minLength: 1
                       type: string
                     uses:
-                      description: For how many acquisitions its program may use it,
-                        one after the other; `token` is that of the last one. Not
-                        written for one.
+                      description: Number of consecutive acquisitions that the client
+                        can use this lease for; `token` belongs to the last one. Omitted
+                        if 1.
                       format: int32
                       maximum: 1000000
                       minimum: 1
@@ -1207,35 +1220,38 @@ spec:
                 type: integer
               open:
                 default: false
-                description: 'True while pods may have started uncounted because of
-                  `mode: Disabled`. Nothing is granted until they are counted.'
+                description: 'Whether pods may have started without being counted
+                  because of `mode: Disabled`. Nothing is granted until they are counted.'
                 type: boolean
               previousBatch:
                 default: ""
-                description: Id of the write before it.
+                description: ID of the preceding write.
                 maxLength: 64
                 type: string
               schema:
                 default: 0
-                description: Version of this record; 0 before the first write. A controller
-                  does not touch objects with a newer version than it knows.
+                description: Schema version of this status; 0 before the first write.
+                  A controller does not modify objects with a newer version than it
+                  supports.
                 format: int32
                 minimum: 0
                 type: integer
               waiting:
                 default: 0
-                description: How many requests wait for it; up to five seconds old.
+                description: Number of waiting requests. Can be up to five seconds
+                  out of date.
                 format: int32
                 minimum: 0
                 type: integer
             type: object
             x-kubernetes-validations:
-            - message: a lease's token may not be above status.lastToken
+            - message: a lease's token must not exceed status.lastToken
               rule: '[self.lastToken].all(last, self.leases.all(l, l.token <= last))'
-            - message: a holder's uid may stand only once in leases and adopted
+            - message: a holder's uid must appear only once in leases and adopted
               rule: '(self.leases.map(l, l.uid) + self.adopted.map(l, l.uid)).transformMapEntry(i,
                 uid, {uid: i}).size() == self.leases.size() + self.adopted.size()'
-            - message: a new status.batch must name the one before it in status.previousBatch
+            - message: when status.batch changes, status.previousBatch must be its
+                previous value
               rule: self.previousBatch == oldSelf.batch || self.batch == oldSelf.batch
                 || oldSelf.batch == ''
             - message: status.leases and status.adopted are written by the controller
@@ -1249,15 +1265,16 @@ spec:
         title: Lock
         type: object
         x-kubernetes-validations:
-        - message: 'the name must be a key: segments of a-z and 0-9 with single ''-''
-            or ''.'' between them, joined by ''--''; the last one may not be shared
-            or exclusive'
+        - message: 'the name must be a valid key: segments of a-z and 0-9 separated
+            by a single ''-'' or ''.'', joined by ''--''; the last segment must not
+            be shared or exclusive'
           rule: self.metadata.name.matches('^[a-z0-9]+([-.][a-z0-9]+)*(--[a-z0-9]+([-.][a-z0-9]+)*)*$')
             && !self.metadata.name.matches('(^|--)(shared|exclusive)$')
-        - message: 'spec.allowedNamespaces.from: Selector needs a selector'
+        - message: spec.allowedNamespaces.selector is required when spec.allowedNamespaces.from
+            is Selector
           rule: self.spec.allowedNamespaces.from != 'Selector' || has(self.spec.allowedNamespaces.selector)
-        - message: an exclusive holder must be the only one, adopted ones counted;
-            while it is not, nothing can be granted
+        - message: an exclusive holder must be the only holder, including adopted
+            holders; the lock cannot be granted until it is
           rule: '!has(self.status) || self.status.leases.size() == 0 || self.status.leases.size()
             + self.status.adopted.size() == 1 || (self.status.leases.all(l, l.mode
             == ''Shared'') && self.status.adopted.all(l, l.mode == ''Shared'')) ||
@@ -1265,7 +1282,8 @@ spec:
             && self.status.leases.size() <= oldSelf.status.leases.size() && self.status.leases.filter(l,
             l.mode == ''Exclusive'').size() <= oldSelf.status.leases.filter(l, l.mode
             == ''Exclusive'').size())'
-        - message: status.lastToken may not go back, nor the status be removed
+        - message: status.lastToken must not decrease, and the status must not be
+            removed
           rule: '!has(oldSelf.status) || has(self.status)'
     served: true
     storage: true
@@ -1323,20 +1341,20 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Asks for slots and locks for a program. The program renews it
-          while it works, and sets spec.release when it is done.
+        description: SlotClaim is a client's request for slots and locks. The client
+          renews it while working, and sets spec.release when it is done.
         properties:
           spec:
-            description: Spec of a `SlotClaim`. All of it but `session`, `copies`,
-              `renew` and `release` stays as it was created.
+            description: The request of a `SlotClaim`. Immutable, except for `session`,
+              `user`, `copies`, `renew` and `release`.
             properties:
               copies:
-                description: 'How many acquisitions can use the grant at once, each
-                  with all of `slots`. By default one. The claim waits for the slots
-                  of one acquisition, and gets those of more if they are free at once
-                  (`status.copies`). While the claim is granted, the program can lower
-                  this number to give slots back. Only with `reusable`, without locks,
-                  and not with `kind: RateLimit`.'
+                description: 'Number of acquisitions that can use the grant concurrently,
+                  each with all of `slots`. Defaults to 1. The claim waits for the
+                  slots of one acquisition, and gets more only if they are free at
+                  that time (`status.copies`). While the claim is granted, the client
+                  can lower this number to release slots. Requires `reusable`; not
+                  allowed with locks or `kind: RateLimit`.'
                 format: int32
                 maximum: 10000
                 minimum: 1
@@ -1344,14 +1362,14 @@ spec:
                 type: integer
               holder:
                 default: ""
-                description: A description of the holder, such as a host, a run or
-                  a purpose.
+                description: Human-readable description of the holder, such as a host,
+                  a run or a purpose.
                 maxLength: 256
                 type: string
               ifMissing:
                 default: Deny
-                description: 'What to do if a limit or lock does not exist or is too
-                  small when the claim arrives: `Deny` (default), `Wait`, or `Ignore`
+                description: 'Action if a limit or lock does not exist or is too small
+                  when the claim is created: `Deny` (default), `Wait`, or `Ignore`
                   (continue without those that do not exist).'
                 enum:
                 - Wait
@@ -1360,17 +1378,17 @@ spec:
                 type: string
               kind:
                 default: Concurrency
-                description: '`Concurrency` (default): held until released or lost.
-                  `RateLimit`: taken from limits with `decay`, never held; they come
-                  back with time.'
+                description: Type of the request. With `Concurrency` (default), slots
+                  are held until they are released or lost. With `RateLimit`, slots
+                  are consumed from limits with `decay` and refill over time.
                 enum:
                 - Concurrency
                 - RateLimit
                 type: string
               leaseDurationSeconds:
-                description: Seconds that a grant lasts without a renewal, no longer
-                  than its limits and locks allow. By default the shortest `leaseDurationSeconds`
-                  of them, else 60.
+                description: Seconds that a grant lasts without a renewal, up to the
+                  maximum that its limits and locks allow. Defaults to their shortest
+                  `leaseDurationSeconds`, or 60 if none is set.
                 format: int32
                 maximum: 86400
                 minimum: 15
@@ -1378,19 +1396,19 @@ spec:
                 type: integer
               locks:
                 default: []
-                description: Locks.
+                description: Locks to acquire.
                 items:
-                  description: One lock.
+                  description: A request for one lock.
                   properties:
                     lock:
-                      description: Key of the lock, as in `deploy` or `team/schema`.
+                      description: Key of the lock, such as `deploy` or `team/schema`.
                       maxLength: 317
                       minLength: 1
                       type: string
                     mode:
                       default: Exclusive
-                      description: '`Exclusive` (default): alone. `Shared`: together
-                        with other shared holders.'
+                      description: Lock mode. `Exclusive` (default) allows no other
+                        holders. `Shared` allows other shared holders.
                       enum:
                       - Shared
                       - Exclusive
@@ -1402,33 +1420,33 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               maxHoldSeconds:
-                description: Seconds after which the claim is revoked, even if it
-                  is renewed.
+                description: Seconds after the grant at which the claim is revoked,
+                  even if it is renewed.
                 format: int32
                 maximum: 31536000
                 minimum: 1
                 nullable: true
                 type: integer
               onlyLatest:
-                description: A name such as `deploy-shop`. Of the claims and pods
-                  of this namespace with the same name, only the newest waits. Older
-                  ones that wait are `Denied` with the reason `Superseded`.
+                description: Group name, such as `deploy-shop`. Among the claims and
+                  pods in this namespace with the same name, only the newest keeps
+                  waiting. Older waiting claims are `Denied` with reason `Superseded`.
                 maxLength: 63
                 nullable: true
                 pattern: ^[a-z0-9]+([-.][a-z0-9]+)*$
                 type: string
               podRef:
-                description: The pod that the holder runs in. The claim then lasts
-                  as long as that pod, without renewals.
+                description: Pod that the holder runs in. If set, the claim lasts
+                  as long as that pod and needs no renewals.
                 nullable: true
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the pod.
                     maxLength: 253
                     minLength: 1
                     type: string
                   uid:
-                    description: Its UID.
+                    description: UID of the pod.
                     maxLength: 64
                     minLength: 1
                     type: string
@@ -1437,8 +1455,8 @@ spec:
                 - uid
                 type: object
               priority:
-                description: 'Place in the queue; higher is earlier. Capped as for
-                  pods: above 0 only as far as the operator allows.'
+                description: Queue priority; higher values go first. As for pods,
+                  values above 0 are capped at the maximum that the operator allows.
                 format: int32
                 maximum: 1000000000
                 minimum: -1000000000
@@ -1451,61 +1469,62 @@ spec:
               renew:
                 default:
                   seq: 0
-                description: The last renewal.
+                description: Most recent renewal.
                 properties:
                   seq:
                     default: 0
-                    description: Number of the attempt to renew. It never falls, and
-                      rises by at most 1,000 at once.
+                    description: Sequence number of the renewal. Never decreases,
+                      and increases by at most 1000 per update.
                     format: int64
                     maximum: 4503599627370496
                     minimum: 0
                     type: integer
                   time:
-                    description: When it was sent by the holder's clock, as in `2026-01-31T09:30:00Z`.
-                      Only for display.
+                    description: Time at which the renewal was sent according to the
+                      holder's clock, such as `2026-01-31T09:30:00Z`. Informational
+                      only.
                     maxLength: 35
                     nullable: true
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                 type: object
               reusable:
-                description: 'True if the program may use the grant for one acquisition
-                  after the other. It gives the slots back when it has no use for
-                  them, and when the controller asks for them (`status.allowedCopies`).
-                  With `kind: RateLimit` and one limit, the claim gets a part of the
-                  rate (`status.comesBack`).'
+                description: 'Whether the client can reuse the grant for consecutive
+                  acquisitions. The client releases the slots when it no longer needs
+                  them, or when the controller recalls them (`status.allowedCopies`).
+                  With `kind: RateLimit` and a single limit, the claim is allotted
+                  a share of the rate (`status.comesBack`).'
                 type: boolean
               session:
                 default: ""
-                description: Random id of the process and attempt. A process that
-                  takes over the claim writes its own id, and the previous holder
-                  has lost it.
+                description: Random ID of the holder's process and attempt. A process
+                  takes over the claim by writing its own ID, and the previous holder
+                  then loses it.
                 maxLength: 63
                 type: string
               slots:
                 default: []
-                description: Limits, and how many slots of each. Several entries of
-                  one limit add up.
+                description: Limits to acquire, with the number of slots of each.
+                  Entries for the same limit are summed.
                 items:
-                  description: Slots of one limit.
+                  description: A request for slots of one limit.
                   properties:
                     limit:
-                      description: Key of the limit, as in `gpu`, `gpu:worker-1` or
-                        `licences/matlab`.
+                      description: Key of the limit, such as `gpu`, `gpu:worker-1`
+                        or `licences/matlab`.
                       maxLength: 317
                       minLength: 1
                       type: string
                     slots:
                       default: 1
-                      description: How many slots.
+                      description: Number of slots.
                       format: int32
                       maximum: 1000000
                       minimum: 1
                       type: integer
                     worker:
-                      description: 'Worker of a family: `limit: gpu, worker: worker-1`
-                        is `gpu:worker-1`.'
+                      description: 'Worker of a family. `limit: gpu, worker: worker-1`
+                        is equivalent to `gpu:worker-1`.'
                       maxLength: 253
                       minLength: 1
                       nullable: true
@@ -1517,13 +1536,14 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               takeover:
-                description: True if another process may take over the claim by its
-                  name. The grant then has several fencing tokens (`status.uses`),
-                  so that each holder has a higher one than the holder before it.
+                description: Whether another process can take over the claim by name.
+                  The grant then includes several fencing tokens (`status.uses`),
+                  so that each holder has a higher token than the previous one.
                 type: boolean
               timeoutSeconds:
-                description: Seconds of waiting after which the claim is `TimedOut`.
-                  0 tries once.
+                description: Maximum number of seconds to wait before the claim becomes
+                  `TimedOut`. With 0, the claim times out unless it can be granted
+                  immediately.
                 format: int32
                 maximum: 31536000
                 minimum: 0
@@ -1531,22 +1551,30 @@ spec:
                 type: integer
               user:
                 default: ""
-                description: The user that created the claim, which a policy checks.
-                  Only that user can change or delete it, and hand it over by writing
-                  another user here.
+                description: User that created the claim, verified by an admission
+                  policy. Only this user can change or delete the claim, or transfer
+                  it by setting this field to another user.
                 maxLength: 512
                 type: string
             type: object
           status:
             default: {}
-            description: What became of a claim.
+            description: Current state of a `SlotClaim`. Written by the controller.
             properties:
+              ahead:
+                description: 'Number of requests ahead of this claim in the queue
+                  when `message` was written. Informational: it is not updated as
+                  the queue advances, and counting stops at 1000. Absent if the claim
+                  is not queued.'
+                format: int32
+                minimum: 0
+                type: integer
               allowedCopies:
-                description: How many acquisitions can use the grant from now on.
-                  Set when another request waits for the slots, or when the limit
-                  grants nothing now. After the current uses, the program lowers `spec.copies`
-                  to this number. At 0 it releases the claim. Only for a claim with
-                  `spec.reusable`.
+                description: Number of copies that the client can retain. Set when
+                  another request is waiting for the slots, or when the limit has
+                  stopped granting. After its current acquisitions finish, the client
+                  lowers `spec.copies` to this number, or releases the claim if it
+                  is 0. Set only for a claim with `spec.reusable`.
                 format: int32
                 maximum: 10000
                 minimum: 0
@@ -1554,27 +1582,27 @@ spec:
                 type: integer
               attempt:
                 default: 0
-                description: 'Raising this number makes all earlier grants of the
-                  claim void. 2^32: the claim has given up.'
+                description: Attempt number. Raising it invalidates all earlier grants
+                  to the claim. 2^32 means that the request was abandoned.
                 format: int64
                 maximum: 4294967296
                 minimum: 0
                 type: integer
               comesBack:
-                description: How fast the granted slots become available to the program
-                  again. All of them are available at first. Only for a claim of kind
-                  `RateLimit` with `spec.reusable`.
+                description: Rate at which the granted slots refill for the client.
+                  All of them are available initially. Set only for a `RateLimit`
+                  claim with `spec.reusable`.
                 nullable: true
                 properties:
                   perSeconds:
                     default: 1
-                    description: In how many seconds.
+                    description: Length of the period in seconds.
                     format: int32
                     maximum: 86400
                     minimum: 1
                     type: integer
                   slots:
-                    description: How many slots come back.
+                    description: Number of slots refilled per period.
                     format: int32
                     maximum: 1000000
                     minimum: 1
@@ -1583,30 +1611,30 @@ spec:
                 - slots
                 type: object
               copies:
-                description: 'How many acquisitions can use the grant at once, fixed
-                  when the claim was granted. Absent: one.'
+                description: Number of acquisitions that can use the grant concurrently,
+                  fixed at grant time. Omitted if 1.
                 format: int32
                 maximum: 10000
                 minimum: 1
                 nullable: true
                 type: integer
               expiresAt:
-                description: When the grant would have ended without any renewal.
-                  Only for display.
+                description: Time at which the grant would expire if it were never
+                  renewed. Informational only.
                 format: date-time
                 nullable: true
                 type: string
               grantedAt:
-                description: When it was granted. Only for display.
+                description: Time at which the claim was granted. Informational only.
                 format: date-time
                 nullable: true
                 type: string
               grants:
                 default: []
-                description: What was granted to each acquisition, several entries
-                  of one limit merged.
+                description: Limits and locks granted to each acquisition. Entries
+                  for the same limit are merged.
                 items:
-                  description: One limit or lock that was granted to a claim.
+                  description: A limit or lock granted to a claim.
                   properties:
                     key:
                       description: Key of the object.
@@ -1619,7 +1647,7 @@ spec:
                       - Lock
                       type: string
                     mode:
-                      description: How a lock is held.
+                      description: The mode in which a lock is held.
                       enum:
                       - Shared
                       - Exclusive
@@ -1630,20 +1658,20 @@ spec:
                       maxLength: 63
                       type: string
                     rate:
-                      description: 'Taken from a limit with `decay`: nothing is held,
-                        and the slots come back with time.'
+                      description: Whether the slots were consumed from a limit with
+                        `decay`. They are not held, and refill over time.
                       type: boolean
                     slots:
-                      description: How many slots, of a limit.
+                      description: Number of slots. Set only for a limit.
                       format: int32
                       maximum: 64000000
                       minimum: 1
                       nullable: true
                       type: integer
                     token:
-                      description: 'Fencing token; 0 if the limit was disabled and
-                        did not count it. Of a grant that is reused: that of the last
-                        use.'
+                      description: Fencing token, or 0 if the limit was disabled and
+                        did not count the claim. For a reusable grant, this is the
+                        token of the last use.
                       format: int64
                       maximum: 4503599627370496
                       minimum: 0
@@ -1664,29 +1692,30 @@ spec:
                 x-kubernetes-list-type: atomic
               leaseDurationSeconds:
                 description: Seconds that the grant lasts without a renewal, fixed
-                  when the claim was granted.
+                  at grant time.
                 format: int32
                 maximum: 86400
                 minimum: 15
                 nullable: true
                 type: integer
               lockDelaySeconds:
-                description: Seconds that the slots stay taken after the lease has
-                  expired, fixed when the claim was granted.
+                description: Seconds that the slots remain in use after the lease
+                  expires, fixed at grant time.
                 format: int32
                 maximum: 86400
                 minimum: 0
                 nullable: true
                 type: integer
               message:
-                description: The reason in one or two sentences.
+                description: Human-readable explanation of the reason.
                 maxLength: 1024
                 type: string
               phase:
                 default: Pending
-                description: '`Pending` waits, `Granted` holds. `Denied`, `TimedOut`,
-                  `Revoked` and `Released` are final; the slots of a `Revoked` one
-                  can stay taken for a while, because its holder may not know yet.'
+                description: 'Phase of the claim: `Pending` while it is waiting and
+                  `Granted` while it holds its slots. `Denied`, `TimedOut`, `Revoked`
+                  and `Released` are final. The slots of a `Revoked` claim can remain
+                  in use for some time, because its holder may not have noticed yet.'
                 enum:
                 - Pending
                 - Granted
@@ -1696,14 +1725,14 @@ spec:
                 - Released
                 type: string
               reason:
-                description: The reason for this phase, in one word.
+                description: Machine-readable CamelCase reason for the phase.
                 maxLength: 64
                 type: string
               uses:
-                description: 'How many acquisitions may use the grant, one after the
-                  other. Each has its own fencing token: those of the last one are
-                  in `grants`, those of the first one are lower by `uses` - 1. Absent:
-                  for one.'
+                description: 'Number of consecutive acquisitions that can use the
+                  grant. Each has a separate fencing token: `grants` contains the
+                  tokens of the last, and those of the first are lower by `uses` -
+                  1. Omitted if 1.'
                 format: int32
                 maximum: 1000000
                 minimum: 1
@@ -1715,9 +1744,9 @@ spec:
         title: SlotClaim
         type: object
         x-kubernetes-validations:
-        - message: only spec.session, spec.renew, spec.release and the name in spec.user
-            of a claim may change, and spec.copies may fall while it is granted; create
-            another claim instead
+        - message: a claim is immutable except for spec.session, spec.renew, spec.release,
+            replacing spec.user, and lowering spec.copies while it is granted; create
+            a new claim instead
           rule: self.spec.slots == oldSelf.spec.slots && self.spec.locks == oldSelf.spec.locks
             && self.spec.kind == oldSelf.spec.kind && self.spec.ifMissing == oldSelf.spec.ifMissing
             && self.spec.holder == oldSelf.spec.holder && (self.spec.user != '' ||
@@ -1732,27 +1761,27 @@ spec:
             || self.spec.onlyLatest == oldSelf.spec.onlyLatest) && self.spec.?leaseDurationSeconds
             == oldSelf.spec.?leaseDurationSeconds && self.spec.?maxHoldSeconds ==
             oldSelf.spec.?maxHoldSeconds
-        - message: a claim names at least one limit in spec.slots or one lock in spec.locks
+        - message: a claim must specify at least one limit in spec.slots or one lock
+            in spec.locks
           rule: self.spec.slots.size() + self.spec.locks.size() > 0
-        - message: a claim of kind RateLimit names limits only
+        - message: a claim of kind RateLimit must not specify locks
           rule: self.spec.kind != 'RateLimit' || self.spec.locks.size() == 0
-        - message: spec.copies needs spec.reusable, and a claim of kind Concurrency
-            without locks
+        - message: spec.copies requires spec.reusable, kind Concurrency and no locks
           rule: '!has(self.spec.copies) || (self.spec.?reusable.orValue(false) &&
             self.spec.kind == ''Concurrency'' && self.spec.locks.size() == 0)'
-        - message: spec.renew.seq may rise by 1 to 1000, or stay with all of spec.renew;
-            spec.session changes only together with it and not with a release; neither
-            changes once the claim is released or in a final phase
+        - message: a change to spec.renew must increase spec.renew.seq by 1 to 1000;
+            spec.session may change only with such a renewal and not with a release;
+            both are immutable once the claim is released or in a final phase
           rule: (self.spec.renew == oldSelf.spec.renew && self.spec.session == oldSelf.spec.session)
             || (self.spec.renew.seq > oldSelf.spec.renew.seq && self.spec.renew.seq
             <= oldSelf.spec.renew.seq + 1000 && !oldSelf.spec.release && (!self.spec.release
             || self.spec.session == oldSelf.spec.session) && (!has(oldSelf.status)
             || oldSelf.status.phase in ['Pending', 'Granted']))
-        - message: spec.release may not be taken back
+        - message: spec.release must not be changed back to false
           rule: '!oldSelf.spec.release || self.spec.release'
-        - message: a claim in phase Denied, TimedOut, Revoked or Released does not
-            change any more; a Granted one can only end as Revoked or Released, or
-            get fewer allowedCopies, and keeps its grants
+        - message: the status of a Denied, TimedOut, Revoked or Released claim is
+            immutable; a Granted claim keeps its grants, and can only become Revoked
+            or Released or have its allowedCopies lowered
           rule: '!has(oldSelf.status) || (has(self.status) && (self.status == oldSelf.status
             || oldSelf.status.phase == ''Pending'' || (oldSelf.status.phase == ''Granted''
             && (self.status.phase in [''Revoked'', ''Released''] || (self.status.phase
@@ -1763,7 +1792,7 @@ spec:
             oldSelf.status.?copies && self.status.?comesBack.?slots == oldSelf.status.?comesBack.?slots
             && self.status.?leaseDurationSeconds == oldSelf.status.?leaseDurationSeconds
             && self.status.?lockDelaySeconds == oldSelf.status.?lockDelaySeconds)))'
-        - message: status.attempt may not go back, nor the status be removed
+        - message: status.attempt must not decrease, and the status must not be removed
           rule: '!has(oldSelf.status) || (has(self.status) && self.status.attempt
             >= oldSelf.status.attempt)'
     served: true
@@ -1783,54 +1812,53 @@ metadata:
 rules:
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits]
-  # Worker limits of families are created, put right and deleted; the policy "limit-cage" leaves no others.
+  # Manages the worker limits of families. The "limit-cage" policy denies writes to other limits.
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [sluice.dev]
   resources: [locks]
-  # Locks with an idle time are deleted in their time; the policy "limit-cage" leaves no others.
+  # Deletes locks after their idleSeconds. The "limit-cage" policy denies deleting other locks.
   verbs: [get, list, watch, delete]
 - apiGroups: [sluice.dev]
   resources: [concurrencylimits/status, locks/status]
-  # A patch in place of the update where somebody keeps touching the object.
+  # patch is the fallback when updates keep conflicting with another writer.
   verbs: [update, patch]
 - apiGroups: [sluice.dev]
   resources: [slotclaims]
-  # Claims that have ended are deleted in their time; the policy "claim-cage" lets it delete no other.
+  # Deletes finished claims after their retention period. The "claim-cage" policy denies deleting other claims.
   verbs: [get, list, watch, delete]
 - apiGroups: [sluice.dev]
   resources: [slotclaims/status]
   verbs: [patch]
 - apiGroups: [""]
   resources: [pods]
-  # The policy "guard" leaves of this patch only our gate, annotations, label and finalizer.
+  # The "guard" policy restricts patches to Sluice's gate, annotations, label and finalizer.
   verbs: [get, list, watch, patch]
 - apiGroups: [""]
   resources: [pods/status]
-  # A timeout with on-timeout: Fail.
+  # Fails pods that time out with on-timeout: Fail.
   verbs: [patch]
 - apiGroups: [batch]
   resources: [jobs]
-  # Jobs that ask for slots as a whole are suspended until they have them. The policy "job-cage" leaves nothing else of this
-  # patch.
+  # Resumes Jobs that request slots as a whole once they are granted. The "job-cage" policy denies unrelated changes.
   verbs: [get, list, watch, patch]
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
 - apiGroups: [""]
   resources: [namespaces]
-  # Labels, for limits with allowedNamespaces.from: Selector.
+  # Namespace labels, for limits with allowedNamespaces.from: Selector.
   verbs: [list, watch]
 - apiGroups: [""]
   resources: [nodes]
-  # Proof of a pod's end, for limits with releasePolicy: Confirmed.
+  # Confirms pod termination for limits with releasePolicy: Confirmed.
   verbs: [get]
 - apiGroups: [scheduling.k8s.io]
   resources: [priorityclasses]
-  # A Job names a class where a pod has its priority.
+  # A Job only names its PriorityClass, whereas a pod has the resolved priority.
   verbs: [list]
 - apiGroups: [admissionregistration.k8s.io]
-  # Are the policies of this release in force? If not, limits say Unguarded. (One list each, in place of a read for
-  # each name.)
+  # Checks that this release's policies are installed; if not, limits report the Unguarded condition. One list per kind
+  # replaces one get per policy.
   resources:
   - validatingadmissionpolicies
   - validatingadmissionpolicybindings
@@ -1855,9 +1883,9 @@ rules:
   resources: [concurrencylimits, locks, slotclaims]
   verbs: [get, list, watch]
 ---
-# For programs that take slots themselves: bind it to their ServiceAccount, in the namespace of their claims. No other
-# role includes it. The policy "claim-guard" lets users change only their own claims. The rights to read limits and locks
-# are for messages that name the holders; without these rights the messages leave them out.
+# For applications that acquire slots directly: bind it to their ServiceAccount in the namespace of their claims. No
+# other role includes it. The "claim-guard" policy restricts users to changing their own claims. Read access to limits
+# and locks is optional; without it, messages do not name the holders.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1875,7 +1903,7 @@ rules:
   resources: [concurrencylimits, locks]
   verbs: [get, list]
 ---
-# A limit is a decision about a shared resource: users with `edit` use it, users with `admin` set it.
+# A limit governs a shared resource, so users with `edit` can use it, but only users with `admin` can change it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1898,7 +1926,8 @@ rules:
   resources: [events]
   verbs: [create]
 ---
-# To remove gates manually. Bind it with a ClusterRoleBinding: in one namespace alone it does nothing. It is not bound to anyone. Cluster administrators have this right by their wildcard.
+# Allows removing gates manually. It needs a ClusterRoleBinding; a RoleBinding has no effect. It is not bound by
+# default. Cluster administrators have this permission through their wildcard rule.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1928,8 +1957,7 @@ subjects:
   name: sluice
   namespace: sluice-system
 ---
-# The Lease by which the replicas take turns: that one alone, in the release's own namespace. A right to create cannot
-# be limited to a name.
+# Access to the leader election Lease in the release's namespace. RBAC cannot restrict create to a resource name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -1948,12 +1976,13 @@ rules:
   resources: [leases]
   resourceNames: [sluice]
   verbs: [get, list, watch, update]
-# Events on the Lease say which controller leads, and since which term.
+# Events on the Lease record the leader and its term.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create]
 ---
-# Whether a controller leads: without that, users cannot tell a full limit from one that no controller serves.
+# Lets users check whether a leader is elected. Otherwise they cannot distinguish a full limit from one that no
+# controller is serving.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -2032,7 +2061,8 @@ metadata:
     app.kubernetes.io/part-of: sluice
     app.kubernetes.io/component: controller
 spec:
-  # One replica leads, the others are ready to take over. Without any, running pods keep running and waiting pods keep waiting.
+  # One replica is the leader and the others are on standby. With no replicas, running pods keep running and waiting
+  # pods keep waiting.
   replicas: 2
   strategy:
     type: RollingUpdate
@@ -2082,7 +2112,7 @@ spec:
         - controller
         - --log-format
         - json
-        # Every family that the node has: with IPv4 alone it would be out of reach on IPv6 clusters.
+        # Listen on all address families; an IPv4-only listener would be unreachable on IPv6 clusters.
         - --metrics-addr
         - "[::]:9090"
         - --health-addr
@@ -2118,8 +2148,8 @@ spec:
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
 ---
-# A separate flow for the requests that grants depend on, so that other clients cannot delay them. Events are not in it:
-# they share the level of all ServiceAccounts, and cannot delay a grant.
+# A separate flow for the requests that grants depend on, so that other clients cannot delay them. Events are excluded:
+# they use the priority level shared by all ServiceAccounts, so they cannot delay a grant.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:
@@ -2131,7 +2161,7 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   priorityLevelConfiguration: {name: workload-high}
-  # Before "service-accounts" (9000), after what the cluster itself needs (up to 900).
+  # Takes precedence over "service-accounts" (9000), but not over the system flow schemas (up to 900).
   matchingPrecedence: 1000
   rules:
   - subjects:
@@ -2155,22 +2185,24 @@ spec:
       verbs: [get, list, watch, patch]
       namespaces: ["*"]
       clusterScope: true
-    # A leader that cannot renew has to stop.
+    # A leader that cannot renew its Lease must step down.
     - apiGroups: [coordination.k8s.io]
       resources: [leases]
       verbs: [get, list, watch, create, update]
       namespaces: [sluice-system]
 ---
-# Raises the attempt of a waiting pod in the same write that edits its request. That makes every earlier grant of this pod
-# void. Otherwise a request that is edited away and back again, while its limit is created anew, could start with slots
-# that it no longer has.
+# Raises the attempt of a waiting pod in the same write that edits its request, which invalidates every earlier grant to
+# the pod. This prevents an ABA problem: a request that is changed and changed back while its limit is recreated could
+# otherwise start with slots that it no longer holds.
 #
-# Any label counts as an edit, because a family may take its worker from any label (`perWorker.podLabel`). Raising the
-# attempt is always harmless: the controller decides about the pod again. "timed-out" is final and stays.
+# Any label change counts as an edit, because a family can read the worker name from any label (`perWorker.podLabel`).
+# Raising the attempt is always safe: the controller just evaluates the pod again. "timed-out" is final and is not
+# changed.
 #
-# `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the manifest does not
-# have it. Administrators may remove gates, so the pod would start without its slots. Such a write also removes our label,
-# which a write that is meant to start the pod keeps. So the pod goes on waiting.
+# `kubectl replace` with the manifest of a waiting pod, or Replace=true in Argo CD, removes the gate, because the
+# manifest does not contain it. Administrators can remove gates, so the pod would start without its slots. Such a write
+# also removes the sluice.dev/managed label, which a deliberate ungating keeps. In that case this policy restores the
+# gate and the label.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2182,8 +2214,8 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   failurePolicy: Fail
-  # Computed from oldObject: running twice changes nothing more. An edit that a later webhook brings in does not come
-  # here; the guard refuses it, because the attempt was not raised with it.
+  # The mutation is computed from oldObject, so it is idempotent. It does not cover an edit by a later webhook; the
+  # "guard" policy denies that edit, because the attempt was not raised.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     objectSelector:
@@ -2228,7 +2260,8 @@ spec:
          has(object.spec.schedulingGates)
           ? JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}
           : JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
-  # A JSON patch: Kubernetes 1.34 cannot merge an applied configuration into a pod that names a port or a variable twice.
+  # A JSON patch, because Kubernetes 1.34 cannot merge an apply configuration into a pod with duplicate ports or
+  # variables.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
@@ -2236,8 +2269,8 @@ spec:
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: variables.next}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': variables.next}}]
 ---
-# Writes the creator into spec.user of a claim that has none, so that manifests need not name it. A claim that names
-# another user is not changed: the policy "claim" refuses it.
+# Defaults spec.user of a claim to its creator, so that manifests can omit it. A claim that specifies another user is
+# left unchanged, and the "claim" policy denies it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2262,18 +2295,20 @@ spec:
   - name: names-nobody
     expression: object.spec.?user.orValue('') == ''
   mutations:
-  # A JSON patch works without our schema, which the server learns some time after the CRD was installed.
+  # A JSON patch does not need the CRD's schema, which the API server loads some time after the CRD is installed.
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
         [JSONPatch{op: "add", path: "/spec/user", value: request.userInfo.username}]
 ---
-# Pods of limits with releasePolicy: Confirmed have the finalizer sluice.dev/confirm-end, so that they cannot vanish before
-# their end is confirmed. This policy removes it in the very write by which the kubelet reports the end. So such pods can be
-# deleted, and nodes drained, while no controller runs. A controller that finds such a pod gone knows that it had ended.
+# Pods that hold slots of a limit with releasePolicy: Confirmed have the sluice.dev/confirm-end finalizer, so that they
+# cannot disappear before their termination is confirmed. This policy removes the finalizer in the status write in which
+# the kubelet reports termination. Such pods can therefore be deleted, and nodes drained, while no controller is
+# running. A controller that later finds the pod gone knows that it terminated.
 #
-# It leaves the finalizer on a pod that was deleted by force or lost its node: there only the controller can tell.
-# The annotation says that the leases of the pod were written by a controller that knows of this.
+# The finalizer stays on a pod that was force-deleted or lost its node, because only the controller can resolve those
+# cases. The sluice.dev/confirmed-by annotation shows that the pod's leases were written by a controller that supports
+# this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2284,7 +2319,7 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/part-of: sluice
 spec:
-  # The report of a kubelet must pass whatever happens here. The finalizer then waits for a controller.
+  # A failure here must never block a kubelet's status update. The controller removes the finalizer in that case.
   failurePolicy: Ignore
   reinvocationPolicy: IfNeeded
   matchConstraints:
@@ -2303,7 +2338,8 @@ spec:
     expression: >-
       'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([])
       && object.metadata.?annotations[?'sluice.dev/confirmed-by'].orValue('') == 'kubelet'
-  # Without a finalizer the server deletes such a pod in this write, and the controller could not see how it ended.
+  # Without the finalizer, the API server would delete a force-deleted pod in this write, and the controller could not
+  # observe its final state.
   - name: not-deleted-by-force
     expression: >-
       object.metadata.?deletionGracePeriodSeconds.orValue(1) != 0 || object.spec.?nodeName.orValue('') == ''
@@ -2330,14 +2366,14 @@ spec:
         [JSONPatch{op: 'replace', path: '/metadata/finalizers',
           value: object.metadata.finalizers.filter(f, f != 'sluice.dev/confirm-end')}]
 ---
-# Puts gate and label on every pod that asks for slots or locks. It runs inside the API server, so it works while no
-# controller runs. (Clusters without such policies get webhook.yaml, which takes its rules and conditions from here.) A
-# pod with spec.nodeName cannot have a gate, and the policy "request" refuses it. Mirror pods are left out, because their
-# static pods already run.
+# Adds the scheduling gate and label to every pod that requests slots or locks. The policy runs inside the API server,
+# so it works while no controller is running. (Clusters without mutating policies use webhook.yaml, which reuses these
+# rules and conditions.) A pod with spec.nodeName cannot have a gate, and the "request" policy denies it. Mirror pods
+# are skipped, because their static pods are already running.
 #
-# A pod that was exported brings the record of its former grant: `kubectl get -o yaml | kubectl replace --force -f -`,
-# `kubectl debug --copy-to`, a backup. The record says nothing about the new pod, so it is removed, with the node on which
-# the former one ran. The new pod then asks like any other.
+# A copy of a pod (`kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to`, a restored backup)
+# carries the grant record of the original. That record does not apply to the new pod, so it is removed, along with the
+# original's node name. The new pod then waits like any other.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2349,9 +2385,9 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   failurePolicy: Fail
-  # Runs again if a later policy or webhook changed a pod that it had gated. It does not run again for a pod that got its
-  # annotation only later. A policy that adds the annotation has to add gate and label too, or the policy "request"
-  # refuses the pod (examples/force-slots-on-namespace.yaml).
+  # Runs again if a later policy or webhook modifies a pod that this policy gated, but not for a pod that only gets its
+  # annotation later. A policy that adds the annotation must also add the gate and label, or the "request" policy denies
+  # the pod (see examples/force-slots-on-namespace.yaml).
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -2360,15 +2396,15 @@ spec:
       operations: [CREATE]
       resources: [pods]
   matchConditions:
-  # One condition, the cheap part first: the server evaluates all of them, and of one only as much as it needs. At the end: only
-  # Sluice writes this label, so a pod that brings it with a node is a copy.
+  # A single condition with the cheap checks first: the API server evaluates every condition, but short-circuits within
+  # each. The last clause detects copies: only Sluice sets the label, so a new pod with both the label and a node name
+  # is a copy.
   - name: concerns-sluice
     expression: >-
       (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
         || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
       && !(request.namespace in ['kube-system'])
-      && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/tokens',
-       'sluice.dev/lock-tokens', 'sluice.dev/attempt', 'sluice.dev/confirmed-by'].exists(k, k in object.metadata.?annotations.orValue({}))
+      && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'].exists(k, k in object.metadata.?annotations.orValue({}))
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -2381,11 +2417,12 @@ spec:
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.annotations)
   - name: record
     expression: >-
-      ['sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/attempt', 'sluice.dev/confirmed-by']
+      ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']
         .filter(k, k in variables.annotations)
   - name: finalizers
     expression: object.metadata.?finalizers.orValue([])
-  # JSON patches: the other kind of patch can remove nothing, and some servers refuse it for pods whose lists name a key twice.
+  # JSON patches, because an apply configuration cannot remove fields, and some servers reject it for pods with
+  # duplicate list keys.
   mutations:
   - patchType: JSONPatch
     jsonPatch:
@@ -2410,12 +2447,12 @@ spec:
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])
 ---
-# Looks after waiting Jobs when their users write them.
+# Handles user updates to Jobs that request slots as a whole.
 #
-# - A manifest with `suspend: false` that is applied again, as Helm and Argo CD do, leaves the Job waiting. To start it without
-#   its slots, a holder of the verb "bypass" removes the label sluice.dev/managed in the same write.
-# - A manifest with `suspend: true` that is applied again to a Job that has its slots does not suspend it.
-# - An edit of the request or of a label raises the attempt, as the policy "attempt" does for pods.
+# - Reapplying a manifest with `suspend: false`, as Helm and Argo CD do, leaves a waiting Job suspended. To start it
+#   without its slots, a user with the "bypass" verb removes the sluice.dev/managed label in the same write.
+# - Reapplying a manifest with `suspend: true` does not suspend a Job that has its slots.
+# - Editing the request or a label raises the attempt, as the "attempt" policy does for pods.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2427,7 +2464,7 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   failurePolicy: Fail
-  # Computed from oldObject: running twice changes nothing more.
+  # The mutation is computed from oldObject, so it is idempotent.
   reinvocationPolicy: IfNeeded
   matchConstraints:
     resourceRules:
@@ -2443,7 +2480,7 @@ spec:
     expression: object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
   - name: not-the-controller
     expression: request.userInfo.username != 'system:serviceaccount:sluice-system:sluice'
-  # A controller under another name starts it with its record, or fails it.
+  # Skips writes in which a controller with a different user name starts the Job with its grant record, or fails it.
   - name: not-granted-now
     expression: >-
       ('sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
@@ -2506,13 +2543,15 @@ spec:
           ? JSONPatch{op: 'add', path: '/metadata/annotations/sluice.dev~1attempt', value: string(int(variables.attempt) + 1)}
           : JSONPatch{op: 'add', path: '/metadata/annotations', value: {'sluice.dev/attempt': string(int(variables.attempt) + 1)}}]
 ---
-# Suspends and labels every created Job that asks for slots or locks as a whole. Its pods are created when it has them all.
+# Suspends and labels every new Job that requests slots or locks as a whole, so that its pods are created only after the
+# grant.
 #
-# A Job that was exported brings the record of its former grant. The record says nothing about the new Job, so it is removed.
+# A copy of a Job carries the grant record of the original. That record does not apply to the new Job, so it is removed.
 #
-# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still stopping, and both would use
-# the same slots. The API server applies its default before admission, so an explicit TerminatingOrFailed is overridden too. The
-# field is mutable: an update that resets it, or that turns a Job into a whole Job, gets this mutation and no other.
+# Sets podReplacementPolicy to Failed, because by default Kubernetes replaces a pod while it is still terminating, and
+# both pods would use the same slots. The API server applies its default before admission, so an explicit
+# TerminatingOrFailed is overridden too. The field is mutable: an update that resets it, or that adds a whole-Job
+# request, gets this mutation and no other.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
@@ -2536,7 +2575,7 @@ spec:
     expression: "!(request.namespace in ['kube-system'])"
   - name: concerns-sluice
     expression: >-
-      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/granted', 'sluice.dev/attempt']
+      ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/attempt', 'sluice.dev/granted']
         .exists(k, k in object.metadata.?annotations.orValue({}))
   - name: created-or-replaces-stopping-pods
     expression: >-
@@ -2571,7 +2610,7 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        ['sluice.dev/granted', 'sluice.dev/attempt'].filter(k, variables.creates && k in variables.annotations)
+        ['sluice.dev/attempt', 'sluice.dev/granted'].filter(k, variables.creates && k in variables.annotations)
           .map(k, JSONPatch{op: 'remove', path: '/metadata/annotations/' + jsonpatch.escapeKey(k)})
   - patchType: JSONPatch
     jsonPatch:
@@ -2658,10 +2697,10 @@ metadata:
 spec:
   policyName: sluice-job-gate
 ---
-# A cage for our own accounts: of a claim they write the status and nothing else, and delete only what has ended. A
-# stolen token of the controller takes no claim away that its holder counts on without the history showing it. Like the
-# other cage it holds in every namespace, whichever are served. (Creating claims is not in their roles; a claim that
-# they made would be theirs by its user.)
+# Restricts Sluice's service accounts to writing the status of claims and deleting finished claims. An attacker with the
+# controller's token therefore cannot remove an active claim without leaving a trace in its history. Like the other
+# cages, this applies in every namespace, served or not. (Their roles do not allow creating claims, and spec.user would
+# attribute such a claim to them.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2685,23 +2724,23 @@ spec:
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
   validations:
   - expression: request.operation == 'DELETE'
-    message: Sluice's own account may change nothing of a claim but its status
+    message: Sluice's service account may only change the status of a claim
     reason: Forbidden
   - expression: >-
       request.operation != 'DELETE' || oldObject.spec.?release.orValue(false)
       || oldObject.?status.?phase.orValue('Pending') in ['Denied', 'TimedOut', 'Revoked', 'Released']
-    message: Sluice's own account may delete only claims that were released or are in a final phase
+    message: Sluice's service account may delete only claims that were released or are in a final phase
     reason: Forbidden
 ---
-# A claim belongs to the user that created it. Other users cannot renew, release, relabel or delete it, whatever roles
-# they have. The controller, the garbage collector, the namespace controller and holders of the verb "bypass" on
+# A claim belongs to the user that created it. Other users cannot renew, release, relabel or delete it, regardless of
+# their roles. The controller, the garbage collector, the namespace controller and users with the "bypass" verb on
 # concurrencylimits.sluice.dev are exempt. Without this policy, users could free slots that are in use.
 #
-# A write that changes nothing is let through: that is how Kubernetes stores objects anew after a change of the API's version.
+# No-op writes are allowed, because storage version migration uses them.
 #
-# The user is read from the object before the change, so a claim is handed over by its user alone. A client does that when
-# newer credentials have another name. (An operator frees slots with the annotation sluice.dev/release on the limit, which
-# changes no claim.)
+# The owner is read from oldObject, so only the current owner can transfer a claim. A client does that when its
+# refreshed credentials have a different user name. (Operators release slots with the sluice.dev/release annotation on
+# the limit, which does not modify the claim.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2730,7 +2769,7 @@ spec:
     expression: >-
       !(request.userInfo.username in ['system:serviceaccount:kube-system:generic-garbage-collector', 'system:serviceaccount:kube-system:namespace-controller', 'system:kube-controller-manager'])
   variables:
-  # dyn: compared key by key, which covers fields that are not invented yet.
+  # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
     expression: "request.operation == 'DELETE' ? dyn({}) : dyn(object.metadata)"
   - name: oldMetadata
@@ -2751,7 +2790,7 @@ spec:
       'this claim belongs to ' + strings.quote(oldObject.spec.?user.orValue(''))
       + ', and no other user may change or delete it. If its holder is gone, an operator can release its slots with the'
       + ' annotation sluice.dev/release: ' + oldObject.metadata.uid
-      + ' on the limit. Holders of the verb "bypass" on concurrencylimits.sluice.dev may change the claim'
+      + ' on the limit. Users with the "bypass" verb on concurrencylimits.sluice.dev may change the claim'
     reason: Forbidden
 ---
 # Warns about a claim whose priority the controller will lower. It denies nothing. The SDKs and the CLI log the warning.
@@ -2778,11 +2817,11 @@ spec:
   validations:
   - expression: object.spec.?priority.orValue(0) <= 0
     message: >-
-      the priority is lowered to 0, the maximum on this cluster. Give other requests a lower priority instead, or ask
-      the operator to raise the chart value controller.maxPriority
+      the priority is lowered to 0, the maximum on this cluster. Give other requests a lower priority instead,
+      or ask a cluster administrator to raise the chart value controller.maxPriority
 ---
-# Checks what a claim asks for when it is created. The message names the bad entry. The grammar is that of the annotations
-# of pods (crates/api/src/key.rs). A rule of the CRD keeps the request from changing, so updates are checked only for the label.
+# Validates the request of a new claim, and reports the invalid entry. Keys have the same grammar as in pod annotations
+# (crates/api/src/key.rs). A CRD rule makes the request immutable, so on update only the session label is checked.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2814,7 +2853,8 @@ spec:
     expression: "variables.creates ? object.spec.?slots.orValue([]) : []"
   - name: locks
     expression: "variables.creates ? object.spec.?locks.orValue([]) : []"
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters; a worker is one segment more.
+  # A key maps to an object name by replacing ':' with '--', and that name is limited to 253 characters. A worker adds
+  # one segment.
   - name: badSlots
     expression: >-
       variables.slots.map(s, s.limit).filter(k, !(
@@ -2832,7 +2872,7 @@ spec:
         k.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*$')
         && !k.matches('(^|[/:])(shared|exclusive)$')
         && k.substring(k.lastIndexOf('/') + 1).replace(':', '--').size() <= 253))
-  # What the token of a pod says about that pod; other credentials say nothing.
+  # The pod that a service account token is bound to. Empty for other credentials.
   - name: tokenPodUid
     expression: request.userInfo.?extra[?'authentication.kubernetes.io/pod-uid'].orValue([])
   - name: tokenPodName
@@ -2841,55 +2881,56 @@ spec:
   - expression: "!variables.creates || variables.user == request.userInfo.username"
     messageExpression: >-
       variables.user == ''
-      ? 'spec.user: must be the creator of the claim: write ' + strings.quote(request.userInfo.username)
-      : 'spec.user: ' + strings.quote(variables.user.size() > 64 ? variables.user.substring(0, 64) + '...' : variables.user) + (variables.user.find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)') + ' is not the creator of this claim: write '
-        + strings.quote(request.userInfo.username) + ', or leave it out if the cluster fills it in'
+      ? 'spec.user: must be the creator of the claim; set it to ' + strings.quote(request.userInfo.username)
+      : 'spec.user: ' + strings.quote(variables.user.size() > 64 ? variables.user.substring(0, 64) + '...' : variables.user) + (variables.user.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is not the creator of this claim; set it to '
+        + strings.quote(request.userInfo.username) + ', or omit it if the cluster sets it automatically'
     reason: Forbidden
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
-      'spec.slots: limit ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit, as in gpu, gpu:worker-1 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, the name at most 253 characters'
+      'spec.slots: limit ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit, such as gpu, gpu:worker-1 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Names are limited to 253 characters'
   - expression: variables.badWorkers.size() == 0
     messageExpression: >-
-      'spec.slots: worker ' + strings.quote(variables.badWorkers[0].size() > 64 ? variables.badWorkers[0].substring(0, 64) + '...' : variables.badWorkers[0]) + (variables.badWorkers[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form worker-1: a-z and 0-9 with single "-" or "." between them, at most 253 characters'
-      + ' together with its limit'
+      'spec.slots: worker ' + strings.quote(variables.badWorkers[0].size() > 64 ? variables.badWorkers[0].substring(0, 64) + '...' : variables.badWorkers[0]) + (variables.badWorkers[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form worker-1. Use a-z and 0-9, separated by a single "-" or ".". The limit and worker names'
+      + ' together are limited to 253 characters'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
-      'spec.locks: lock ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]lock, as in deploy or infra/schema: a-z and 0-9 with single "-" or "." between'
-      + ' them, ":" between segments, the name at most 253 characters, the last segment not shared or exclusive'
-      + ' (the mode is a field of its own)'
+      'spec.locks: lock ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]lock, such as deploy or infra/schema. Use a-z and 0-9, separated by a single'
+      + ' "-" or ".", and ":" between segments. Names are limited to 253 characters, and the last segment cannot be shared'
+      + ' or exclusive (use the mode field)'
   - expression: >-
       !variables.creates || !has(object.spec.podRef)
       || (variables.tokenPodUid == [object.spec.podRef.uid] && variables.tokenPodName == [object.spec.podRef.name])
     messageExpression: >-
-      'spec.podRef: pod ' + strings.quote(object.spec.podRef.name.size() > 64 ? object.spec.podRef.name.substring(0, 64) + '...' : object.spec.podRef.name) + (object.spec.podRef.name.find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' did not send this request. Only a request with the token of that pod can bind a claim to it; '
-      + (variables.tokenPodName.size() == 0 ? 'this request has no token of a pod'
+      'spec.podRef: pod ' + strings.quote(object.spec.podRef.name.size() > 64 ? object.spec.podRef.name.substring(0, 64) + '...' : object.spec.podRef.name) + (object.spec.podRef.name.find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' did not send this request. Binding a claim to a pod requires the token of that pod; '
+      + (variables.tokenPodName.size() == 0 ? 'this request has no pod-bound token'
       : 'this request comes from pod ' + strings.quote(variables.tokenPodName[0]))
-      + '. Leave podRef out and renew the claim within its lease instead'
+      + '. Omit podRef and renew the claim within its lease duration instead'
     reason: Forbidden
-  # By this label a holder watches its claims.
+  # A holder selects its claims by this label.
   - expression: >-
       variables.label == optional.none() || variables.label.value() == object.spec.?session.orValue('')
       || (!variables.creates && variables.label == oldObject.metadata.?labels[?'sluice.dev/session'])
     messageExpression: >-
-      'label sluice.dev/session: ' + strings.quote(variables.label.value().size() > 64 ? variables.label.value().substring(0, 64) + '...' : variables.label.value()) + (variables.label.value().find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not spec.session, ' + strings.quote(object.spec.?session.orValue('')) + '; write the same into both'
+      'label sluice.dev/session: ' + strings.quote(variables.label.value().size() > 64 ? variables.label.value().substring(0, 64) + '...' : variables.label.value()) + (variables.label.value().find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
-# Judges every change of a pod, in one policy: the API server pays for each policy that sees a request, before it evaluates
-# anything of it, and kubelets report the status of pods all the time.
+# Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
+# kubelets update pod statuses constantly.
 #
-# - After a pod was created, only the controller, and holders of the verb "bypass" on concurrencylimits.sluice.dev, may change
-#   what Sluice stores on it. The release of slots depends on this: a user who could edit `granted` could free slots that are
-#   in use.
-# - Users may still change the request while the pod waits, by the same grammar as in "request".
-# - Our own accounts may change nothing else: _cage.tpl.
+# - After a pod is created, only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can
+#   change Sluice's state on it. Releasing slots depends on this: a user who could edit `granted` could free slots that
+#   are in use.
+# - Users can still edit the request while the pod is waiting, with the same grammar as in the "request" policy.
+# - Sluice's service accounts cannot change anything else; see _cage.tpl.
 #
-# The match looks at the object before and after the change, and never at a label, because a user could remove the label
-# first. The garbage collector, the namespace controller, kubelets and workload controllers change none of these.
+# The match condition inspects both the old and the new object and does not rely on a label, because a user could remove
+# the label first. The garbage collector, the namespace controller, kubelets and workload controllers change none of
+# these fields.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2901,7 +2942,7 @@ metadata:
     app.kubernetes.io/part-of: sluice
 spec:
   failurePolicy: Fail
-  # The cage holds in every namespace, whichever are served.
+  # The cage applies in every namespace, served or not.
   matchConstraints:
     resourceRules:
     - apiGroups: [""]
@@ -2909,7 +2950,8 @@ spec:
       operations: [UPDATE]
       resources: [pods, pods/status]
   matchConditions:
-  # One condition: the server evaluates all of them, and of one only as much as it needs. A gate can only be removed.
+  # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
+  # removed, so checking oldObject is enough.
   - name: concerns-sluice
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
@@ -2921,7 +2963,7 @@ spec:
         || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
         || has(oldObject.metadata.finalizers) && oldObject.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
         || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
-  # The server prepares each of these for every pod, whether it is used or not. So there are no more than the text needs.
+  # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   - name: caged
     expression: request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
@@ -2942,7 +2984,7 @@ spec:
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: wasGated
     expression: oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
-  # A status write carries no edit of a request: nothing would raise the attempt.
+  # A status write cannot edit the request, because nothing would raise the attempt.
   - name: editable
     expression: variables.wasGated && variables.gated && !variables.isStatus
   - name: changedAnnotations
@@ -2959,27 +3001,25 @@ spec:
     expression: variables.annotations[?'sluice.dev/attempt'].orValue('0')
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
-  # What the request is decided from; any label, because a family may take its worker from any.
+  # Whether an input of the grant changed. Any label counts, because a family can read the worker name from any label.
   - name: edited
     expression: >-
       variables.labels != variables.oldLabels
-      || variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks',
-           'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
-  # By one, as the policy "attempt" does for every edit. It does not matter who raised it: a raised attempt makes leases
-  # void and never valid.
+      || variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
+  # Whether the attempt rose by one, as the "attempt" policy does on every edit. It does not matter who raised it:
+  # raising the attempt can only invalidate leases.
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$') && variables.attempt == string(int(variables.oldAttempt) + 1)
   - name: deniedAnnotations
     expression: >-
       variables.changedAnnotations.filter(k, !(variables.editable
-        && (k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-                  'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        && (k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
             || k == 'sluice.dev/attempt' && variables.edited && variables.raised)))
   - name: deniedLabels
     expression: >-
       variables.changedLabels.filter(k, !(variables.editable && k == 'sluice.dev/worker'))
-  # The policy "end" removes the finalizer in the write by which the kubelet reports the end.
+  # The "end" policy removes the finalizer in the write in which the kubelet reports termination.
   - name: confirms
     expression: >-
       variables.isStatus && !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
@@ -3001,10 +3041,10 @@ spec:
     expression: >-
       (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
-  # What the grammar compares with. A status write by others than the controller changes no annotation of ours.
+  # The baseline for the grammar checks. Only the controller can change sluice.dev annotations in a status write.
   - name: before
     expression: "variables.guarded && !variables.isStatus ? variables.oldAnnotations : variables.annotations"
-  # Annotations of ours that are new or changed.
+  # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
       variables.annotations.filter(k, k.startsWith('sluice.dev/')
@@ -3022,7 +3062,6 @@ spec:
     expression: >-
       'sluice.dev/locks' in variables.judged
       ? variables.annotations['sluice.dev/locks'].split(',').map(e, e.trim()) : []
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters.
   - name: badSlots
     expression: >-
       variables.slots.filter(e, !(
@@ -3037,7 +3076,7 @@ spec:
       variables.rates.filter(e, !(
         e.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=([1-9][0-9]{0,5}|1000000))?$')
         && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
-  # One limit is named in one of the two; either may be the one that changed.
+  # A limit cannot be in both slots and rate-limits. Both are read, because either may be the one that changed.
   - name: slotNames
     expression: >-
       'sluice.dev/slots' in variables.annotations && size(variables.annotations['sluice.dev/slots']) <= 4096
@@ -3052,7 +3091,7 @@ spec:
       variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/rate-limits'])
       && variables.slotNames.size() <= 64 && variables.rateEntries.size() <= 64
       ? variables.rateEntries.filter(e, e != '' && e.split('=')[0] in variables.slotNames) : []
-  # A mode is the last segment of an entry and never the last one of a key.
+  # A mode can be the last segment of an entry, but never the last segment of a key.
   - name: badLocks
     expression: >-
       variables.locks.filter(e, !(
@@ -3064,60 +3103,57 @@ spec:
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in ['sluice.dev/slots',
-      'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout',
-      'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
       ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the controller of Sluice may change it')
-      + '. Holders of the verb "bypass" on concurrencylimits.sluice.dev are exempt'
+      : ': only the Sluice controller may change it')
+      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
       'label ' + variables.deniedLabels[0] + (variables.deniedLabels[0] == 'sluice.dev/worker'
       ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the controller of Sluice may change it')
-      + '. Holders of the verb "bypass" on concurrencylimits.sluice.dev are exempt'
+      : ': only the Sluice controller may change it')
+      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
     reason: Forbidden
-  # Annotations that were too large before this policy existed may still be made smaller step by step.
+  # Annotations that were already too large before this policy was installed can still be shrunk incrementally.
   - expression: >-
       !variables.guarded || !variables.gated || variables.annotations == variables.oldAnnotations
       || variables.annotations.map(k, size(bytes(k)) + size(bytes(variables.annotations[k]))).sum() <= 131072
       || variables.annotations.map(k, size(bytes(k)) + size(bytes(variables.annotations[k]))).sum()
          <= variables.oldAnnotations.map(k, size(bytes(k)) + size(bytes(variables.oldAnnotations[k]))).sum()
     message: >-
-      the annotations of this pod have more than 131072 bytes together, which leaves no room for what the
-      controller of Sluice writes there; make them smaller, or keep large data in a ConfigMap
-  # No edit gets past the policy "attempt": neither by a webhook that runs after it, nor through pods/status. A label that is only
-  # added may: no grant was decided from its absence, and the edit that removes it again raises the attempt. So other policies and
-  # webhooks may give default labels to whatever is updated.
+      the annotations of this pod exceed 131072 bytes in total, which leaves too little space for
+      the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
+  # Denies edits that evade the "attempt" policy, through a later webhook or through pods/status. Adding a label is
+  # allowed: no grant depended on its absence, and removing it again raises the attempt. This lets other policies and
+  # webhooks add default labels on update.
   - expression: >-
       !variables.guarded || !variables.edited || !variables.wasGated || !variables.gated || variables.raised
       || variables.changedLabels.size() == 0
          && variables.oldLabels.all(k, k in variables.labels && variables.labels[k] == variables.oldLabels[k])
-         && !variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks',
-              'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
+         && !variables.changedAnnotations.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-
-      an edit of the request or the labels of a waiting pod must raise its annotation sluice.dev/attempt by one. Usually
-      the policy "attempt" does that; this edit was made by a webhook that runs after it, through pods/status, or on a pod
+      an edit to the request or labels of a waiting pod must raise its annotation sluice.dev/attempt by one. The
+      "attempt" policy normally does this, but this edit was made by a later webhook, through pods/status, or on a pod
       without the label sluice.dev/managed
     reason: Forbidden
   - expression: "!variables.guarded || !variables.wasGated || variables.gated || variables.bypasses"
     message: >-
-      only the controller of Sluice removes the scheduling gate sluice.dev/slots, when the pod has its slots. To remove it
-      manually you need the verb "bypass" on concurrencylimits.sluice.dev
+      only the Sluice controller removes the scheduling gate sluice.dev/slots, once the pod has its slots. Removing it
+      manually requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
       !variables.guarded || object.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
         == oldObject.metadata.?finalizers.orValue([]).filter(f, f.startsWith('sluice.dev/'))
       || variables.confirms || variables.bypasses
     message: >-
-      Sluice removes the finalizer sluice.dev/confirm-end when the end of the pod is confirmed (for a lost node: delete the
-      Node, or annotate the limit with sluice.dev/release). To remove it manually you need the verb "bypass" on
+      Sluice removes the finalizer sluice.dev/confirm-end once the pod's termination is confirmed (for a lost node,
+      delete the Node or annotate the limit with sluice.dev/release). Removing it manually requires the "bypass" verb on
       concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': has more than 4096 bytes; at most 4096 are read'"
+    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
   - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
@@ -3127,26 +3163,26 @@ spec:
       + ' entries; at most 64 are allowed'
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in gpu, db=2 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.badRates.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in api=3 or billing/api: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ': the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], as in deploy or infra/schema:shared: a-z and 0-9 with'
-      + ' single "-" or "." between them, ":" between segments, no number, no entry empty, the lock itself not called'
-      + ' shared or exclusive'
+      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
+      + ' exclusive, and entries must not be empty'
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -3154,20 +3190,20 @@ spec:
           && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
     messageExpression: >-
       'annotation sluice.dev/timeout: '
-      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a duration of up to four numbers with units h, m, s or ms, as in 1h30m, longer than 0s and at most 8760h'
+      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
   - expression: >-
       !('sluice.dev/on-timeout' in variables.judged)
       || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
     messageExpression: >-
       'annotation sluice.dev/on-timeout: '
-      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)') + ' is neither Wait nor Fail'
+      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is neither Wait nor Fail'
   - expression: >-
       !('sluice.dev/if-missing' in variables.judged)
       || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
     messageExpression: >-
       'annotation sluice.dev/if-missing: '
-      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is neither Wait nor Ignore'
   - expression: >-
       !('sluice.dev/only-latest' in variables.judged)
@@ -3175,8 +3211,8 @@ spec:
           && variables.annotations['sluice.dev/only-latest'].size() <= 63)
     messageExpression: >-
       'annotation sluice.dev/only-latest: '
-      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a name such as deploy-shop: a-z and 0-9 with single "-" or "." between them, at most 63 characters'
+      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
   - expression: >-
       !('sluice.dev/priority' in variables.judged)
       || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
@@ -3184,12 +3220,12 @@ spec:
           && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
     messageExpression: >-
       'annotation sluice.dev/priority: '
-      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
       !variables.caged || dyn(object.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || (k in dyn(oldObject.metadata) && dyn(object.metadata)[k] == dyn(oldObject.metadata)[k]))
         && dyn(oldObject.metadata).all(k, k in ['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation'] || k in dyn(object.metadata))
-    message: Sluice's own account may not change this part of a pod's metadata
+    message: Sluice's service account may not change this part of a pod's metadata
     reason: Forbidden
   - expression: >-
       !variables.caged
@@ -3197,8 +3233,8 @@ spec:
            || ((k.startsWith('sluice.dev/') || k in ['openshift.io/scc', 'security.openshift.io/validated-scc-subject-type']) ? variables.wasGated : (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
         && variables.oldAnnotations.all(k, k in variables.annotations || variables.wasGated && (k.startsWith('sluice.dev/') || k in ['openshift.io/scc', 'security.openshift.io/validated-scc-subject-type']))
     message: >-
-      Sluice's own account may only change annotations of sluice.dev, and only while the pod waits at the gate sluice.dev/slots.
-      Other policies may add and change annotations in its writes, but remove none
+      Sluice's service account may only change sluice.dev annotations, and only while the pod is waiting at the gate
+      sluice.dev/slots. Other policies may add or change annotations in its requests, but not remove any
     reason: Forbidden
   - expression: >-
       !variables.caged
@@ -3207,11 +3243,11 @@ spec:
                : !k.startsWith('sluice.dev/') && (variables.wasGated || variables.oldAnnotations.exists(a, a.startsWith('sluice.dev/')))))
         && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
-      "Sluice's own account may only change the label sluice.dev/managed. Other policies may add labels in its writes, but not change "
+      "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
       + (variables.labels.filter(k, k in variables.oldLabels && variables.labels[k] != variables.oldLabels[k])
          + variables.oldLabels.filter(k, !(k in variables.labels))).filter(k, k != 'sluice.dev/managed').join(', ')
-      + '. Another admission policy or webhook has changed this write on its way: it must leave out what ' + request.userInfo.username + ' writes'
-    message: Sluice's own account may only change the label sluice.dev/managed
+      + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
+    message: Sluice's service account may only change the label sluice.dev/managed
     reason: Forbidden
   - expression: >-
       !variables.caged
@@ -3221,14 +3257,14 @@ spec:
         && oldObject.metadata.?finalizers.orValue([]).all(f, f == 'sluice.dev/confirm-end'
              || f in object.metadata.?finalizers.orValue([]))
     message: >-
-      Sluice's own account may only change the finalizer sluice.dev/confirm-end. Other policies may add finalizers in its writes,
-      but remove none
+      Sluice's service account may only change the finalizer sluice.dev/confirm-end. Other policies may add finalizers in its
+      requests, but not remove any
     reason: Forbidden
   - expression: >-
       !variables.caged || !('sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       || 'sluice.dev/confirm-end' in oldObject.metadata.?finalizers.orValue([])
       || (variables.wasGated && !variables.gated)
-    message: Sluice's own account may add the finalizer sluice.dev/confirm-end only when it removes the gate sluice.dev/slots
+    message: Sluice's service account may add the finalizer sluice.dev/confirm-end only when it removes the gate sluice.dev/slots
     reason: Forbidden
   - expression: >-
       !variables.caged || dyn(object.spec).all(k, k == 'schedulingGates' || (k in dyn(oldObject.spec) && dyn(object.spec)[k] == dyn(oldObject.spec)[k]))
@@ -3236,25 +3272,25 @@ spec:
         && object.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
            == oldObject.spec.?schedulingGates.orValue([]).filter(g, g.name != 'sluice.dev/slots')
     messageExpression: >-
-      "Sluice's own account may change nothing in a pod's spec but the scheduling gate sluice.dev/slots, and not "
+      "Sluice's service account may only change the scheduling gate sluice.dev/slots in a pod's spec, not "
       + (dyn(object.spec).filter(k, !(k in dyn(oldObject.spec)) || dyn(object.spec)[k] != dyn(oldObject.spec)[k])
          + dyn(oldObject.spec).filter(k, !(k in dyn(object.spec)))).join(', ')
-      + '. Another admission policy or webhook has changed this write on its way: it must leave out what ' + request.userInfo.username + ' writes'
-    message: Sluice's own account may change nothing in a pod's spec but the scheduling gate sluice.dev/slots
+      + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
+    message: Sluice's service account may only change the scheduling gate sluice.dev/slots in a pod's spec
     reason: Forbidden
   - expression: >-
       !variables.caged || !variables.isStatus || dyn(object).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || (k in dyn(oldObject).?status.orValue({}) && dyn(object).?status.orValue({})[k] == dyn(oldObject).?status.orValue({})[k]))
         && dyn(oldObject).?status.orValue({}).all(k, k in ['phase', 'reason', 'message', 'conditions'] || k in dyn(object).?status.orValue({}))
-    message: Sluice's own account may change only phase, reason, message and conditions of a pod's status
+    message: Sluice's service account may change only phase, reason, message and conditions of a pod's status
     reason: Forbidden
   - expression: >-
       !variables.caged || !variables.isStatus || variables.wasGated && object.status.?phase.orValue('') == 'Failed'
         && variables.oldAnnotations[?'sluice.dev/attempt'].orValue('') == 'timed-out'
-    message: Sluice's own account may write the status only of a pod that has timed out at the gate sluice.dev/slots
+    message: Sluice's service account may write the status only of a pod that has timed out at the gate sluice.dev/slots
     reason: Forbidden
 ---
-# Our own accounts have no rights for the other ways into a pod. Whatever rights they are given, they do not take them. (It
-# stands below "guard", so that an upgrade from a version with the whole cage in here writes "guard" first.)
+# Denies the remaining pod subresources to Sluice's service accounts, even if RBAC is changed to allow them. (This
+# policy comes after "guard", so that an upgrade from a version that had the whole cage here applies "guard" first.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3274,10 +3310,11 @@ spec:
       resources: [pods/ephemeralcontainers, pods/resize, pods/exec, pods/attach, pods/portforward, pods/proxy]
   validations:
   - expression: "!(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])"
-    message: Sluice's own account may change pods only by patches of the pod and of its status
+    message: Sluice's service account may only patch pods and pods/status
     reason: Forbidden
 ---
-# The other way in: binding a pod to a node copies the annotations and labels of the Binding onto the pod.
+# Binding a pod to a node copies the annotations and labels of the Binding to the pod, which would bypass the "guard"
+# policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3302,13 +3339,13 @@ spec:
   - expression: >-
       !object.metadata.?annotations.orValue({}).exists(k, k.startsWith('sluice.dev/'))
       && !object.metadata.?labels.orValue({}).exists(k, k.startsWith('sluice.dev/'))
-    message: a binding may not bring annotations or labels of sluice.dev to a pod
+    message: a binding must not have sluice.dev annotations or labels, because they would be copied to the pod
     reason: Forbidden
 ---
-# Warns about annotations and labels of sluice.dev that have no effect, because the pods would silently run without their
-# slots. kubectl prints the warning, and the object is created. The policies "request" and "template" refuse most typing
-# errors. This policy covers what they allow: pods of holders of the verb "bypass", such as cluster administrators, and
-# everything outside a pod template.
+# Warns about sluice.dev annotations and labels that have no effect, because the pods would silently run without their
+# slots. kubectl prints the warning, and the object is still created. The "request" and "template" policies deny most
+# typos. This policy covers the rest: pods created by users with the "bypass" verb, such as cluster administrators, and
+# metadata outside a pod template.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3335,8 +3372,8 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [jobs, cronjobs]
   matchConditions:
-  # Most pods have a controller: a Deployment copies its annotations to its ReplicaSets, and warnings to a controller are not
-  # read. The rest spares the server pods that have nothing to do with Sluice.
+  # Skips objects that have a controller, as most pods do: a Deployment copies its annotations to its ReplicaSets, and
+  # controllers ignore warnings. The remaining checks skip pods that do not use Sluice.
   - name: written-by-its-user
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
@@ -3355,35 +3392,30 @@ spec:
     expression: variables.template.?metadata.?annotations.orValue({})
   - name: labels
     expression: variables.template.?metadata.?labels.orValue({})
-  # The metadata that a CronJob gives its Jobs does not reach the pods either.
+  # The metadata of a CronJob's job template does not reach the pods either.
   - name: jobs
     expression: "variables.kind == 'CronJob' ? object.spec.jobTemplate.?metadata.orValue({}) : {}"
   - name: place
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/slots', 'sluice.dev/locks',
-        'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority',
-        'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens',
-        'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']))
+      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
-  # A Job that asks itself, and not in its pod template, asks for all of its pods together.
+  # A request on the Job rather than in its pod template covers all of its pods together.
   - name: wholeJob
     expression: >-
       variables.kind in ['Job', 'CronJob']
       && ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k,
         k in (variables.kind == 'Job' ? object.metadata.?annotations.orValue({}) : variables.jobs.?annotations.orValue({}))
         && !(k in variables.annotations))
-  # What the controller has written stays on a Job whose request is removed.
+  # The controller's annotations and label remain on a Job after its request is removed.
   - name: forJobs
     expression: >-
       ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/managed']
-      + (variables.wholeJob ? ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest',
-        'sluice.dev/worker'] : [])
-  # Tools write the same annotations and labels on a workload and on its template: these are right.
+      + (variables.wholeJob ? ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest', 'sluice.dev/worker'] : [])
+  # Tools often write the same annotations and labels on a workload and on its template, which is harmless.
   - name: outside
     expression: >-
       variables.kind == 'Pod' ? []
@@ -3401,37 +3433,39 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; a pod may ask with sluice.dev/slots, locks,'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks,'
       + ' rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
-      'label ' + variables.labelled[0] + ' has no effect: a pod asks for slots and locks with annotations'
+      'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
   - expression: >-
       !(variables.kind in ['Deployment', 'ReplicaSet'])
       || variables.annotations[?'sluice.dev/on-timeout'].orValue('') != 'Fail'
     messageExpression: >-
-      'sluice.dev/on-timeout: Fail leaves a failed pod behind at each time-out, as a ' + variables.kind
-      + ' replaces such pods and does not delete them; leave the annotation out, and the pods go on waiting'
+      'sluice.dev/on-timeout: Fail leaves a failed pod behind on every timeout, because a ' + variables.kind
+      + ' replaces failed pods without deleting them; remove the annotation to keep the pods waiting'
   - expression: variables.outside.size() == 0
     messageExpression: >-
-      'annotation ' + variables.outside[0] + ' has no effect outside the pod template: write it into '
+      'annotation ' + variables.outside[0] + ' has no effect outside the pod template: move it to '
       + variables.place + 'annotations of this ' + variables.kind
   - expression: variables.outsideLabels.size() == 0
     messageExpression: >-
-      'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: write it into ' + variables.place
+      'label ' + variables.outsideLabels[0] + ' has no effect outside the pod template: move it to ' + variables.place
       + (variables.outsideLabels[0] == 'sluice.dev/worker' ? 'labels' : 'annotations') + ' of this ' + variables.kind
 ---
-# A cage for our own accounts: RBAC can only say "patch jobs", which would include images. As the controller or the uninstall
-# hook, a write to a Job may change its label sluice.dev/managed, and while the Job waits for its slots also:
+# Least-privilege rules for Sluice's service accounts. RBAC can only grant "patch jobs", which includes changing images.
+# The controller and the uninstall hook can change a Job's sluice.dev/managed label and, while the Job is waiting for
+# slots:
 #
-# - annotations of sluice.dev and `suspend`;
-# - `parallelism` to 0 and `activeDeadlineSeconds` to 1, once the Job has timed out: then it fails without a pod.
+# - sluice.dev annotations and `suspend`;
+# - `parallelism` to 0 and `activeDeadlineSeconds` to 1 after the Job has timed out, so that it fails without creating a
+#   pod.
 #
-# Other policies and webhooks change our writes on their way. So a write to a Job that asks for slots may also add labels and
-# finalizers, and add or change annotations, outside sluice.dev: on the Job and, as policies for pods do that also look at
-# workloads, on the pod template of a Job that waits. What exists stays.
+# Other policies and webhooks can mutate Sluice's writes. So a write to a Job that requests slots can also add labels
+# and finalizers, and add or change annotations, outside sluice.dev. This includes the pod template of a waiting Job,
+# because pod policies often mutate workloads too. Existing entries must be preserved.
 #
-# All this holds in every namespace, whichever are served.
+# These rules apply in every namespace, served or not.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3474,10 +3508,11 @@ spec:
     expression: object.metadata.?labels.orValue({})
   - name: oldLabels
     expression: oldObject.metadata.?labels.orValue({})
-  # Our accounts cannot make a Job pass for one that uses Sluice: they write annotations of sluice.dev only while it waits.
+  # Sluice's accounts cannot make this true for another Job: they can write sluice.dev annotations only while a Job is
+  # waiting.
   - name: uses
     expression: variables.oldAnnotations.exists(k, k.startsWith('sluice.dev/'))
-  # dyn: compared key by key, which covers fields that are not invented yet.
+  # dyn allows comparing key by key, which also covers fields added by future Kubernetes versions.
   - name: metadata
     expression: dyn(object.metadata)
   - name: oldMetadata
@@ -3486,7 +3521,7 @@ spec:
     expression: dyn(object.spec)
   - name: oldSpec
     expression: dyn(oldObject.spec)
-  # The last three are kept by the server itself.
+  # The API server maintains the last three.
   - name: openMetadata
     expression: "['annotations', 'labels', 'finalizers', 'managedFields', 'resourceVersion', 'generation']"
   - name: openSpec
@@ -3495,8 +3530,8 @@ spec:
     expression: dyn(object.spec.template).?metadata.orValue({})
   - name: oldPods
     expression: dyn(oldObject.spec.template).?metadata.orValue({})
-  # Labels or annotations of the pod template were added, or annotations changed, and nothing else of it. Only while the Job
-  # waits: the API server refuses it later.
+  # Whether the only changes to the pod template are added labels, and added or changed annotations. Limited to waiting
+  # Jobs, because the API server rejects such changes later.
   - name: onlyMarksPods
     expression: >-
       variables.waits && variables.spec.template.?spec == variables.oldSpec.template.?spec
@@ -3511,23 +3546,24 @@ spec:
       && variables.oldPods.?annotations.orValue({}).all(k, k in variables.pods.?annotations.orValue({}))
   validations:
   - expression: request.?subResource.orValue('') == ''
-    message: Sluice's own account may not write the status of a Job
+    message: Sluice's service account may not write the status of a Job
     reason: Forbidden
   - expression: >-
       variables.metadata.all(k, k in variables.openMetadata
         || (k in variables.oldMetadata && variables.metadata[k] == variables.oldMetadata[k]))
       && variables.oldMetadata.all(k, k in variables.openMetadata || k in variables.metadata)
-    message: Sluice's own account may not change this part of a Job's metadata
+    message: Sluice's service account may not change this part of a Job's metadata
     reason: Forbidden
   - expression: >-
       variables.annotations.all(k, (k in variables.oldAnnotations && variables.annotations[k] == variables.oldAnnotations[k])
         || (k.startsWith('sluice.dev/') ? variables.waits : variables.uses))
       && variables.oldAnnotations.all(k, (variables.waits && k.startsWith('sluice.dev/')) || k in variables.annotations)
     message: >-
-      Sluice's own account may only change annotations of sluice.dev, and only while the Job waits for its slots. Other policies
-      may add and change annotations in its writes, but remove none
+      Sluice's service account may only change sluice.dev annotations, and only while the Job is waiting for slots.
+      Other policies may add or change annotations in its requests, but not remove any
     reason: Forbidden
-  # The API server gives a Job without labels those of its pod template: so when ours was the only one.
+  # The API server copies the pod template's labels to a Job that has none, which happens when Sluice removes the only
+  # label.
   - expression: >-
       variables.labels.all(k, k == 'sluice.dev/managed'
         || (k in variables.oldLabels ? variables.labels[k] == variables.oldLabels[k]
@@ -3535,18 +3571,19 @@ spec:
               || object.spec.template.?metadata.?labels[?k].orValue('') == variables.labels[k]))
       && variables.oldLabels.all(k, k == 'sluice.dev/managed' || k in variables.labels)
     messageExpression: >-
-      "Sluice's own account may only change the label sluice.dev/managed. Other policies may add labels in its writes, but not change "
+      "Sluice's service account may only change the label sluice.dev/managed. Other policies may add labels in its requests, but not change "
       + (variables.labels.filter(k, k in variables.oldLabels && variables.labels[k] != variables.oldLabels[k])
          + variables.oldLabels.filter(k, !(k in variables.labels))).filter(k, k != 'sluice.dev/managed').join(', ')
-      + '. Another admission policy or webhook has changed this write on its way: it must leave out what ' + request.userInfo.username + ' writes'
-    message: Sluice's own account may only change the label sluice.dev/managed
+      + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
+    message: Sluice's service account may only change the label sluice.dev/managed
     reason: Forbidden
   - expression: >-
       object.metadata.?finalizers.orValue([]).all(f, f in oldObject.metadata.?finalizers.orValue([])
         || variables.uses && !f.startsWith('sluice.dev/'))
       && oldObject.metadata.?finalizers.orValue([]).all(f, f in object.metadata.?finalizers.orValue([]))
     message: >-
-      Sluice's own account may not change the finalizers of a Job. Other policies may add some in its writes, but remove none
+      Sluice's service account may not change the finalizers of a Job. Other policies may add finalizers in its requests,
+      but not remove any
     reason: Forbidden
   - expression: >-
       variables.spec.all(k, k in variables.openSpec
@@ -3554,23 +3591,23 @@ spec:
         || k == 'template' && variables.onlyMarksPods)
       && variables.oldSpec.all(k, k in variables.openSpec || k in variables.spec)
     messageExpression: >-
-      "Sluice's own account may change nothing in a Job's spec but suspend, and only while the Job waits for its slots; and not "
+      "Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots, not "
       + (variables.spec.filter(k, !(k in variables.oldSpec) || variables.spec[k] != variables.oldSpec[k])
          + variables.oldSpec.filter(k, !(k in variables.spec))).join(', ')
-      + '. Another admission policy or webhook has changed this write on its way: it must leave out what ' + request.userInfo.username + ' writes'
-    message: Sluice's own account may change nothing in a Job's spec but suspend, and only while the Job waits for its slots
+      + '. Another admission policy or webhook mutated this request; configure it to skip requests from ' + request.userInfo.username
+    message: Sluice's service account may only change suspend in a Job's spec, and only while the Job is waiting for slots
     reason: Forbidden
   - expression: >-
       !variables.gaveUp || object.spec.?suspend.orValue(false)
       || (object.spec.?parallelism.orValue(1) == 0 && object.spec.?activeDeadlineSeconds.orValue(0) == 1)
       || request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
-    message: Sluice's own account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
+    message: Sluice's service account may start a Job that has timed out only with parallelism 0 and activeDeadlineSeconds 1
     reason: Forbidden
 ---
-# What Sluice stores on a Job that asks for slots as a whole is changed by the controller, and by holders of the verb "bypass"
-# on concurrencylimits.sluice.dev. Users may edit the request of a waiting Job, but cannot start the Job.
+# Only the controller and users with the "bypass" verb on concurrencylimits.sluice.dev can change Sluice's state on a
+# Job that requests slots as a whole. Other users can edit the request of a waiting Job, but cannot start it.
 #
-# The match looks at the object before the change, because a user could remove the label first.
+# The match conditions inspect oldObject, because a user could remove the label first.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3628,7 +3665,7 @@ spec:
            variables.annotations[?k] != variables.oldAnnotations[?k])
   - name: oldAttempt
     expression: variables.oldAnnotations[?'sluice.dev/attempt'].orValue('0')
-  # By one, as the policy "job-attempt" does for every edit.
+  # Whether the attempt rose by one, as the "job-attempt" policy does on every edit.
   - name: raised
     expression: >-
       variables.oldAttempt.matches('^[0-9]{1,9}$')
@@ -3644,25 +3681,25 @@ spec:
         || variables.waited && variables.edited && variables.raised && !variables.isStatus)
       || variables.bypasses
     message: >-
-      only the controller of Sluice may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
+      only the Sluice controller may change the annotations sluice.dev/granted and sluice.dev/attempt of a Job
     reason: Forbidden
   - expression: >-
       object.metadata.?labels[?'sluice.dev/managed'].orValue('') == oldObject.metadata.?labels[?'sluice.dev/managed'].orValue('')
       || variables.bypasses
-    message: only the controller of Sluice may change the label sluice.dev/managed of a Job that asks for slots
+    message: only the Sluice controller may change the label sluice.dev/managed of a Job that requests slots
     reason: Forbidden
-  # A Job that was adopted has no record: its annotations say what it holds.
+  # An adopted Job has no grant record, so its annotations define what it holds.
   - expression: >-
       variables.waited || 'sluice.dev/granted' in variables.oldAnnotations || !variables.edited
       || ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/if-missing'].all(k,
            variables.annotations[?k] == variables.oldAnnotations[?k])
       || variables.bypasses
-    message: the request of a Job cannot change while the Job runs; create a new Job
+    message: the request of a Job cannot change while the Job is running; create a new Job
     reason: Forbidden
   - expression: "!variables.waited || object.spec.?suspend.orValue(false) || variables.bypasses"
     message: >-
-      this Job waits for its slots, and the controller of Sluice starts it when it has them. To start it without them you need
-      the verb "bypass" on concurrencylimits.sluice.dev
+      this Job is waiting for slots, and the Sluice controller will start it once they are granted. Starting it without
+      them requires the "bypass" verb on concurrencylimits.sluice.dev
     reason: Forbidden
   - expression: >-
       !variables.waited || variables.bypasses
@@ -3672,10 +3709,10 @@ spec:
         && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
           && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))
     message: >-
-      this Job waits for its slots as a whole, and after this edit nothing would start it: its annotations are gone, its pod
-      template asks too, or another controller is to start it. Delete the Job and create it again
+      this Job is waiting for slots as a whole, and after this edit nothing would start it: the edit removes its
+      request, adds a request to its pod template, or hands it to another controller. Delete the Job and create it again
     reason: Forbidden
-  # A label that is only added need not, as in the policy "guard".
+  # As in the "guard" policy, adding a label does not require raising the attempt.
   - expression: >-
       !variables.waited || !variables.edited || variables.raised || variables.bypasses
       || oldObject.metadata.?labels.orValue({}).all(k, object.metadata.?labels[?k] == oldObject.metadata.?labels[?k])
@@ -3684,18 +3721,18 @@ spec:
               variables.annotations[?k] == variables.oldAnnotations[?k])
       || !variables.oldAttempt.matches('^[0-9]{1,9}$')
     message: >-
-      an edit of the request or the labels of a waiting Job must raise its annotation sluice.dev/attempt by one. Usually the
-      policy "job-attempt" does that; this edit was made by a webhook that runs after it, or through jobs/status
+      an edit to the request or labels of a waiting Job must raise its annotation sluice.dev/attempt by one. The
+      "job-attempt" policy normally does this, but this edit was made by a later webhook or through jobs/status
     reason: Forbidden
-  # The controller has resumed it without a pod, so that it fails.
+  # The controller resumes a timed-out Job with parallelism 0, so that it fails without creating a pod.
   - expression: >-
       variables.oldAttempt != 'timed-out' || oldObject.spec.?parallelism.orValue(1) != 0
       || object.spec.?parallelism.orValue(1) == 0 || variables.bypasses
-    message: this Job has waited as long as it was willing to, and fails now; create a new Job
+    message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---
-# Warns about Jobs whose own annotations have no effect, because another controller starts the Job, and when a Job that has its
-# slots is suspended, and about a podReplacementPolicy other than Failed. It refuses nothing.
+# Warns when a Job's annotations have no effect because another controller starts the Job, when a Job that has its slots
+# is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3721,7 +3758,7 @@ spec:
       request.operation == 'CREATE'
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
          && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
-  # Where the pod template asks too, the template counts, and all is right.
+  # If the pod template also has a request, that one applies and no warning is needed.
   - name: asks-outside-its-template
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
@@ -3729,19 +3766,21 @@ spec:
   validations:
   - expression: request.operation == 'CREATE'
     message: >-
-      this suspends a Job that has its slots: Kubernetes deletes its pods, and the Job keeps the slots until it has ended. If the
-      manifest says "suspend: true", remove that line, because Sluice suspends and starts the Job itself
+      this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
+      finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
+      automatically
   - expression: "request.operation != 'CREATE' || !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))"
     message: >-
-      Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its annotations of sluice.dev have no effect: write them into
-      spec.template.metadata.annotations, and each pod waits for its own slots
+      Kueue starts this Job (label kueue.x-k8s.io/queue-name), so its sluice.dev annotations have no effect: move them to
+      spec.template.metadata.annotations, so that each pod waits for its own slots
   - expression: >-
       request.operation != 'CREATE' || !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
         && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/')))
     message: >-
-      another controller starts this Job, so its annotations of sluice.dev have no effect: write them into
-      spec.template.metadata.annotations, and each pod waits for its own slots
-  # The policy "job-gate" has overridden the field by now, but the annotation of kubectl still has the manifest.
+      another controller starts this Job, so its sluice.dev annotations have no effect: move them to
+      spec.template.metadata.annotations, so that each pod waits for its own slots
+  # The "job-gate" policy has already overridden the field, but kubectl's annotation still contains the original
+  # manifest.
   - expression: >-
       request.operation != 'CREATE' || !(['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
@@ -3752,11 +3791,11 @@ spec:
       && !object.metadata.annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
         .contains('"podReplacementPolicy":"TerminatingOrFailed"')
     message: >-
-      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a stopping pod and its replacement would use
-      the same slots. Sluice has set that value; write it into the manifest
+      a Job that requests slots as a whole needs "podReplacementPolicy: Failed", or a terminating pod and its replacement would use
+      the same slots. Sluice has set that value; add it to the manifest
 ---
-# Checks the annotations of Jobs that ask for slots as a whole, by the grammar of pods: when such a Job is created, and when
-# its annotations are edited. A Job whose pod template asks is none of them; the policy "template" judges that.
+# Validates the annotations of Jobs that request slots as a whole, on creation and on edit, with the same grammar as for
+# pods. A Job with a request in its pod template is validated by the "template" policy instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3793,7 +3832,7 @@ spec:
     expression: object.metadata.?annotations.orValue({})
   - name: before
     expression: "variables.creates ? {} : oldObject.metadata.?annotations.orValue({})"
-  # Annotations of ours that are new or changed.
+  # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
       variables.annotations.filter(k, k.startsWith('sluice.dev/')
@@ -3811,7 +3850,6 @@ spec:
     expression: >-
       'sluice.dev/locks' in variables.judged
       ? variables.annotations['sluice.dev/locks'].split(',').map(e, e.trim()) : []
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters.
   - name: badSlots
     expression: >-
       variables.slots.filter(e, !(
@@ -3826,7 +3864,7 @@ spec:
       variables.rates.filter(e, !(
         e.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=([1-9][0-9]{0,5}|1000000))?$')
         && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
-  # One limit is named in one of the two; either may be the one that changed.
+  # A limit cannot be in both slots and rate-limits. Both are read, because either may be the one that changed.
   - name: slotNames
     expression: >-
       'sluice.dev/slots' in variables.annotations && size(variables.annotations['sluice.dev/slots']) <= 4096
@@ -3841,7 +3879,7 @@ spec:
       variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/rate-limits'])
       && variables.slotNames.size() <= 64 && variables.rateEntries.size() <= 64
       ? variables.rateEntries.filter(e, e != '' && e.split('=')[0] in variables.slotNames) : []
-  # A mode is the last segment of an entry and never the last one of a key.
+  # A mode can be the last segment of an entry, but never the last segment of a key.
   - name: badLocks
     expression: >-
       variables.locks.filter(e, !(
@@ -3853,19 +3891,20 @@ spec:
   validations:
   - expression: "!variables.creates || !object.spec.?manualSelector.orValue(false)"
     message: >-
-      a Job with spec.manualSelector cannot ask for slots as a whole, because its pods cannot be told from others: write the
-      annotations into spec.template.metadata
-  # Argo CD takes a Job for finished that has the condition Suspended, whatever it says. Kubernetes leaves it there when the Job is
-  # resumed. Argo CD also runs hooks of Helm charts, for which Helm itself waits correctly.
+      a Job with spec.manualSelector cannot request slots as a whole, because its pods cannot be identified reliably:
+      move the annotations to spec.template.metadata
+  # Argo CD treats a Job with a Suspended condition as finished, regardless of the condition's status, and Kubernetes
+  # keeps the condition when the Job is resumed. Argo CD also runs Helm hooks, which Helm itself waits for correctly.
   - expression: >-
       !variables.creates || variables.annotations[?'argocd.argoproj.io/hook'].orValue('Skip') == 'Skip'
       && !('helm.sh/hook' in variables.annotations && ('argocd.argoproj.io/tracking-id' in variables.annotations
         || object.metadata.?managedFields.orValue([]).exists(m, m.?manager.orValue('').startsWith('argocd'))))
     message: >-
-      Argo CD takes a Job that was suspended for finished: it would go on before this hook has run, and may delete it while it runs.
-      Write the annotations of sluice.dev into spec.template.metadata, and the pods of the Job wait for their slots
+      Argo CD treats a Job that was suspended as finished: it would continue before this hook has run, and may delete it
+      while it is running. Move the sluice.dev annotations to spec.template.metadata, so that the Job's pods wait for
+      their slots
   - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': has more than 4096 bytes; at most 4096 are read'"
+    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
   - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
@@ -3875,26 +3914,26 @@ spec:
       + ' entries; at most 64 are allowed'
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in gpu, db=2 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.badRates.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in api=3 or billing/api: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ': the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], as in deploy or infra/schema:shared: a-z and 0-9 with'
-      + ' single "-" or "." between them, ":" between segments, no number, no entry empty, the lock itself not called'
-      + ' shared or exclusive'
+      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
+      + ' exclusive, and entries must not be empty'
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -3902,20 +3941,20 @@ spec:
           && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
     messageExpression: >-
       'annotation sluice.dev/timeout: '
-      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a duration of up to four numbers with units h, m, s or ms, as in 1h30m, longer than 0s and at most 8760h'
+      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
   - expression: >-
       !('sluice.dev/on-timeout' in variables.judged)
       || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
     messageExpression: >-
       'annotation sluice.dev/on-timeout: '
-      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)') + ' is neither Wait nor Fail'
+      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is neither Wait nor Fail'
   - expression: >-
       !('sluice.dev/if-missing' in variables.judged)
       || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
     messageExpression: >-
       'annotation sluice.dev/if-missing: '
-      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is neither Wait nor Ignore'
   - expression: >-
       !('sluice.dev/only-latest' in variables.judged)
@@ -3923,8 +3962,8 @@ spec:
           && variables.annotations['sluice.dev/only-latest'].size() <= 63)
     messageExpression: >-
       'annotation sluice.dev/only-latest: '
-      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a name such as deploy-shop: a-z and 0-9 with single "-" or "." between them, at most 63 characters'
+      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
   - expression: >-
       !('sluice.dev/priority' in variables.judged)
       || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
@@ -3932,37 +3971,37 @@ spec:
           && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
     messageExpression: >-
       'annotation sluice.dev/priority: '
-      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
-      !variables.creates || !['sluice.dev/granted', 'sluice.dev/attempt'].exists(k, k in variables.annotations)
+      !variables.creates || !['sluice.dev/attempt', 'sluice.dev/granted'].exists(k, k in variables.annotations)
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     message: >-
-      only the controller of Sluice writes the annotations sluice.dev/granted and sluice.dev/attempt; remove them from the
-      manifest
+      only the Sluice controller may write the annotations sluice.dev/granted and sluice.dev/attempt; remove them from
+      the manifest
   - expression: >-
       variables.annotations == variables.before
       || variables.annotations.map(k, size(bytes(k)) + size(bytes(variables.annotations[k]))).sum() <= 131072
       || variables.annotations.map(k, size(bytes(k)) + size(bytes(variables.annotations[k]))).sum()
          <= variables.before.map(k, size(bytes(k)) + size(bytes(variables.before[k]))).sum()
     message: >-
-      the annotations of this Job have more than 131072 bytes together, which leaves no room for
-      what the controller of Sluice writes there; make them smaller, or keep large data in a ConfigMap
-  # The mutating policy writes these. They are missing only if it is not installed, or if they were changed afterwards.
+      the annotations of this Job exceed 131072 bytes in total, which leaves too
+      little space for the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
+  # The mutating policy sets these fields. They are missing only if it is not installed or they were changed afterwards.
   - expression: >-
       !variables.creates || (object.spec.?suspend.orValue(false)
         && object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true')
     message: >-
       a Job with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with
       "suspend: true" in its spec and the label sluice.dev/managed: "true", or it would run without its slots. This cluster
-      does not add them: write them into the manifest
+      does not add them automatically: set both in the manifest
 ---
-# A cage for our own accounts: RBAC can only say "create, patch and delete limits". They need that for the limits of the
-# workers of a family, which are owned by the family's limit, and delete locks that have an idle time. Every other limit is its
-# users' alone. Backups are often restored without owners: then the annotation sluice.dev/parent-generation tells that a limit was
-# made for a worker, and the controller gives it its owner back. Like the other cages it holds in every namespace, whichever are
-# served. (A status is the policy "status".)
+# Least-privilege rules for Sluice's service accounts. RBAC can only grant create, patch and delete on all limits. The
+# controller needs those verbs only for worker limits, which are owned by their family's limit, and to delete locks with
+# idleSeconds. Backups are often restored without owner references; the sluice.dev/parent-generation annotation then
+# identifies a worker limit, and the controller restores its owner. Like the other cages, this applies in every
+# namespace, served or not. (The "status" policy covers status writes.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3995,11 +4034,11 @@ spec:
         owner.?controller.orValue(false) && owner.kind == 'ConcurrencyLimit' && owner.apiVersion.startsWith('sluice.dev/')))
       || request.operation == 'DELETE' && request.resource.resource == 'locks' && has(dyn(oldObject).spec.idleSeconds)
     message: >-
-      Sluice's own account may create, change and delete only the limits of a family's workers, and delete only locks with
-      spec.idleSeconds
+      Sluice's service account may only create, change and delete the limits of a family's workers, and delete locks
+      that have spec.idleSeconds
     reason: Forbidden
 ---
-# Checks the request annotations when a pod is created. The message names the bad entry. The policy "guard" checks edits.
+# Validates the request annotations of a new pod, and reports the invalid entry. The "guard" policy validates edits.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4018,8 +4057,8 @@ spec:
       operations: [CREATE]
       resources: [pods]
   matchConditions:
-  # The cheap check first: most pods do not use Sluice. Only nodes create mirror pods of their static pods, but every user may
-  # write the annotation.
+  # The cheap check first: most pods do not use Sluice. Mirror pods are exempt only when a node creates them, because
+  # any user can set the mirror annotation.
   - name: concerns-sluice
     expression: >-
       (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
@@ -4034,7 +4073,7 @@ spec:
     expression: object.metadata.?annotations.orValue({})
   - name: before
     expression: "{}"
-  # Annotations of ours that are new or changed.
+  # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
       variables.annotations.filter(k, k.startsWith('sluice.dev/')
@@ -4052,7 +4091,6 @@ spec:
     expression: >-
       'sluice.dev/locks' in variables.judged
       ? variables.annotations['sluice.dev/locks'].split(',').map(e, e.trim()) : []
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters.
   - name: badSlots
     expression: >-
       variables.slots.filter(e, !(
@@ -4067,7 +4105,7 @@ spec:
       variables.rates.filter(e, !(
         e.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=([1-9][0-9]{0,5}|1000000))?$')
         && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
-  # One limit is named in one of the two; either may be the one that changed.
+  # A limit cannot be in both slots and rate-limits. Both are read, because either may be the one that changed.
   - name: slotNames
     expression: >-
       'sluice.dev/slots' in variables.annotations && size(variables.annotations['sluice.dev/slots']) <= 4096
@@ -4082,7 +4120,7 @@ spec:
       variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/rate-limits'])
       && variables.slotNames.size() <= 64 && variables.rateEntries.size() <= 64
       ? variables.rateEntries.filter(e, e != '' && e.split('=')[0] in variables.slotNames) : []
-  # A mode is the last segment of an entry and never the last one of a key.
+  # A mode can be the last segment of an entry, but never the last segment of a key.
   - name: badLocks
     expression: >-
       variables.locks.filter(e, !(
@@ -4098,17 +4136,16 @@ spec:
     expression: object.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots')
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))
+      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']))
   validations:
   - expression: >-
       !variables.requests || object.spec.?nodeName.orValue('') == ''
     message: >-
-      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: leave
-      spec.nodeName out (a nodeSelector or node affinity chooses the node too), or remove the annotations
+      a pod with spec.nodeName set cannot wait for slots or locks, because it bypasses the scheduler: remove
+      spec.nodeName (use a nodeSelector or node affinity to select the node), or remove the annotations
       sluice.dev/slots, sluice.dev/locks and sluice.dev/rate-limits
   - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': has more than 4096 bytes; at most 4096 are read'"
+    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
   - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
@@ -4118,26 +4155,26 @@ spec:
       + ' entries; at most 64 are allowed'
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in gpu, db=2 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.badRates.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in api=3 or billing/api: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ': the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], as in deploy or infra/schema:shared: a-z and 0-9 with'
-      + ' single "-" or "." between them, ":" between segments, no number, no entry empty, the lock itself not called'
-      + ' shared or exclusive'
+      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
+      + ' exclusive, and entries must not be empty'
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -4145,20 +4182,20 @@ spec:
           && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
     messageExpression: >-
       'annotation sluice.dev/timeout: '
-      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a duration of up to four numbers with units h, m, s or ms, as in 1h30m, longer than 0s and at most 8760h'
+      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
   - expression: >-
       !('sluice.dev/on-timeout' in variables.judged)
       || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
     messageExpression: >-
       'annotation sluice.dev/on-timeout: '
-      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)') + ' is neither Wait nor Fail'
+      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is neither Wait nor Fail'
   - expression: >-
       !('sluice.dev/if-missing' in variables.judged)
       || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
     messageExpression: >-
       'annotation sluice.dev/if-missing: '
-      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is neither Wait nor Ignore'
   - expression: >-
       !('sluice.dev/only-latest' in variables.judged)
@@ -4166,8 +4203,8 @@ spec:
           && variables.annotations['sluice.dev/only-latest'].size() <= 63)
     messageExpression: >-
       'annotation sluice.dev/only-latest: '
-      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a name such as deploy-shop: a-z and 0-9 with single "-" or "." between them, at most 63 characters'
+      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
   - expression: >-
       !('sluice.dev/priority' in variables.judged)
       || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
@@ -4175,50 +4212,52 @@ spec:
           && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
     messageExpression: >-
       'annotation sluice.dev/priority: '
-      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: >-
       variables.foreign.size() == 0
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     messageExpression: >-
-      'annotation ' + variables.foreign[0] + (variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted',
-      'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']
-      ? ': only the controller of Sluice may write it; remove it from the manifest'
-      : ': is unknown; a pod may ask with sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
+      'annotation ' + variables.foreign[0] + (variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by']
+      ? ': only the Sluice controller may write it; remove it from the manifest'
+      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
       + ' if-missing and only-latest')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
         || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
     message: >-
-      only the controller of Sluice adds finalizers of sluice.dev; remove them from the manifest
+      only the Sluice controller may add sluice.dev finalizers; remove them from the manifest
   - expression: >-
       !variables.gated
       || variables.annotations.map(k, size(bytes(k)) + size(bytes(variables.annotations[k]))).sum() <= 131072
     message: >-
-      the annotations of this pod have more than 131072 bytes together, which leaves no room for what the
-      controller of Sluice writes there; make them smaller, or keep large data in a ConfigMap
-  # The mutating policy adds these. They are missing only if it is not installed, or if they were removed afterwards.
-  # Not for pods with spec.nodeName, which cannot have a gate. They were refused above.
+      the annotations of this pod exceed 131072 bytes in total, which leaves too little space for
+      the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
+  # The mutating policy adds the gate and label. They are missing only if it is not installed or they were removed
+  # afterwards. Pods with spec.nodeName cannot have a gate and are denied above.
+  #
+  # `sluice check` recognises this denial by the policy name and the word "schedulingGates", so use that word in no other
+  # message here. Released versions match "This cluster does not add it" instead; keep that phrase verbatim.
   - expression: >-
       !variables.requests || variables.gated || object.spec.?nodeName.orValue('') != ''
     message: >-
       a pod with the annotation sluice.dev/slots, sluice.dev/locks or sluice.dev/rate-limits must be created with the scheduling gate
-      sluice.dev/slots, or it would run without its slots. This cluster does not add it: write
-      "schedulingGates: [{name: sluice.dev/slots}]" into the pod's spec and the label sluice.dev/managed: "true"
-      into its metadata. If the cluster is older than Kubernetes 1.36, Sluice has to be installed
+      sluice.dev/slots, or it would run without its slots. This cluster does not add it automatically: add
+      "schedulingGates: [{name: sluice.dev/slots}]" to the pod's spec and the label sluice.dev/managed: "true"
+      to its metadata. If the cluster is older than Kubernetes 1.36, install Sluice
       with Helm or with install-before-1.36.yaml
   - expression: >-
       !variables.gated
       || object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
     message: >-
-      a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true". Without it
-      the controller does not see the pod
+      a pod with the scheduling gate sluice.dev/slots must be created with the label sluice.dev/managed: "true", because
+      the controller watches only pods with that label
 ---
-# The status of a limit or lock lists its holders, and the status of a claim is its grant. Only the controller writes
-# them, whatever roles other users have, and no verb is exempt. (To repair a status manually, delete the binding of this
-# policy first.)
+# The status of a limit or lock lists its holders, and the status of a claim is its grant. Only the controller can write
+# them, regardless of other users' roles, and the "bypass" verb does not apply. (To repair a status manually, delete
+# this policy's binding first.)
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4242,12 +4281,12 @@ spec:
   validations:
   - expression: request.userInfo.username == 'system:serviceaccount:sluice-system:sluice'
     message: >-
-      only the controller of Sluice writes the status of limits, locks and claims. To release a claim, set its spec.release.
+      only the Sluice controller may write the status of limits, locks and claims. To release a claim, set its spec.release.
       To release the slots of a holder that is gone, annotate the limit with sluice.dev/release: <uid of the holder>
     reason: Forbidden
 ---
-# Checks the pod templates of workloads by the same grammar. So the user sees the mistake at once, and not the controller
-# that creates the pods later.
+# Validates workload pod templates with the same grammar as pods, so that the error goes to the user immediately rather
+# than to the workload controller that creates the pods later.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4287,7 +4326,7 @@ spec:
   - name: before
     expression: >-
       request.operation == 'CREATE' ? {} : variables.oldTemplate.?metadata.?annotations.orValue({})
-  # Annotations of ours that are new or changed.
+  # New or changed sluice.dev annotations.
   - name: fresh
     expression: >-
       variables.annotations.filter(k, k.startsWith('sluice.dev/')
@@ -4305,7 +4344,6 @@ spec:
     expression: >-
       'sluice.dev/locks' in variables.judged
       ? variables.annotations['sluice.dev/locks'].split(',').map(e, e.trim()) : []
-  # The object of a key has ':' as '--' in its name, which has at most 253 characters.
   - name: badSlots
     expression: >-
       variables.slots.filter(e, !(
@@ -4320,7 +4358,7 @@ spec:
       variables.rates.filter(e, !(
         e.matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=([1-9][0-9]{0,5}|1000000))?$')
         && e.substring(e.lastIndexOf('/') + 1).split('=')[0].replace(':', '--').size() <= 253))
-  # One limit is named in one of the two; either may be the one that changed.
+  # A limit cannot be in both slots and rate-limits. Both are read, because either may be the one that changed.
   - name: slotNames
     expression: >-
       'sluice.dev/slots' in variables.annotations && size(variables.annotations['sluice.dev/slots']) <= 4096
@@ -4335,7 +4373,7 @@ spec:
       variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/rate-limits'])
       && variables.slotNames.size() <= 64 && variables.rateEntries.size() <= 64
       ? variables.rateEntries.filter(e, e != '' && e.split('=')[0] in variables.slotNames) : []
-  # A mode is the last segment of an entry and never the last one of a key.
+  # A mode can be the last segment of an entry, but never the last segment of a key.
   - name: badLocks
     expression: >-
       variables.locks.filter(e, !(
@@ -4346,11 +4384,10 @@ spec:
            - (e.endsWith(':shared') ? 8 : e.endsWith(':exclusive') ? 11 : 0) <= 253))
   - name: foreign
     expression: >-
-      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout',
-        'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing']))
+      variables.fresh.filter(k, !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing']))
   validations:
   - expression: variables.tooLong.size() == 0
-    messageExpression: "'annotation ' + variables.tooLong[0] + ': has more than 4096 bytes; at most 4096 are read'"
+    messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
   - expression: variables.slots.size() <= 64 && variables.locks.size() <= 64 && variables.rates.size() <= 64
     messageExpression: >-
       'annotation sluice.dev/'
@@ -4360,26 +4397,26 @@ spec:
       + ' entries; at most 64 are allowed'
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in gpu, db=2 or licences/matlab: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.badRates.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]limit[=slots], as in api=3 or billing/api: a-z and 0-9 with single'
-      + ' "-" or "." between them, ":" between segments, 1 to 1000000 slots, no entry empty, the name'
-      + ' at most 253 characters'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
+      + ' and names are limited to 253 characters'
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ': the limit is named in sluice.dev/slots too; a pod either holds slots of it or takes them for a rate'
+      'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ': the limit is also listed in sluice.dev/slots; a pod can either hold its slots or use it as a rate limit, not both'
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
-      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], as in deploy or infra/schema:shared: a-z and 0-9 with'
-      + ' single "-" or "." between them, ":" between segments, no number, no entry empty, the lock itself not called'
-      + ' shared or exclusive'
+      'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
+      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
+      + ' exclusive, and entries must not be empty'
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -4387,20 +4424,20 @@ spec:
           && duration(variables.annotations['sluice.dev/timeout']) <= duration('8760h'))
     messageExpression: >-
       'annotation sluice.dev/timeout: '
-      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a duration of up to four numbers with units h, m, s or ms, as in 1h30m, longer than 0s and at most 8760h'
+      + strings.quote(variables.annotations['sluice.dev/timeout'].size() > 64 ? variables.annotations['sluice.dev/timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/timeout']) + (variables.annotations['sluice.dev/timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a duration: expected up to four numbers with units h, m, s or ms, such as 1h30m, longer than 0s and at most 8760h'
   - expression: >-
       !('sluice.dev/on-timeout' in variables.judged)
       || variables.annotations['sluice.dev/on-timeout'] in ['Wait', 'Fail']
     messageExpression: >-
       'annotation sluice.dev/on-timeout: '
-      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)') + ' is neither Wait nor Fail'
+      + strings.quote(variables.annotations['sluice.dev/on-timeout'].size() > 64 ? variables.annotations['sluice.dev/on-timeout'].substring(0, 64) + '...' : variables.annotations['sluice.dev/on-timeout']) + (variables.annotations['sluice.dev/on-timeout'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)') + ' is neither Wait nor Fail'
   - expression: >-
       !('sluice.dev/if-missing' in variables.judged)
       || variables.annotations['sluice.dev/if-missing'] in ['Wait', 'Ignore']
     messageExpression: >-
       'annotation sluice.dev/if-missing: '
-      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/if-missing'].size() > 64 ? variables.annotations['sluice.dev/if-missing'].substring(0, 64) + '...' : variables.annotations['sluice.dev/if-missing']) + (variables.annotations['sluice.dev/if-missing'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is neither Wait nor Ignore'
   - expression: >-
       !('sluice.dev/only-latest' in variables.judged)
@@ -4408,8 +4445,8 @@ spec:
           && variables.annotations['sluice.dev/only-latest'].size() <= 63)
     messageExpression: >-
       'annotation sluice.dev/only-latest: '
-      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
-      + ' is not a name such as deploy-shop: a-z and 0-9 with single "-" or "." between them, at most 63 characters'
+      + strings.quote(variables.annotations['sluice.dev/only-latest'].size() > 64 ? variables.annotations['sluice.dev/only-latest'].substring(0, 64) + '...' : variables.annotations['sluice.dev/only-latest']) + (variables.annotations['sluice.dev/only-latest'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
+      + ' is not a valid name: expected at most 63 characters a-z and 0-9, separated by a single "-" or ".", such as deploy-shop'
   - expression: >-
       !('sluice.dev/priority' in variables.judged)
       || (variables.annotations['sluice.dev/priority'].matches('^(0|-?[1-9][0-9]{0,9})$')
@@ -4417,27 +4454,28 @@ spec:
           && int(variables.annotations['sluice.dev/priority']) <= 2147483647)
     messageExpression: >-
       'annotation sluice.dev/priority: '
-      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (it has a character that is invisible or not ASCII)')
+      + strings.quote(variables.annotations['sluice.dev/priority'].size() > 64 ? variables.annotations['sluice.dev/priority'].substring(0, 64) + '...' : variables.annotations['sluice.dev/priority']) + (variables.annotations['sluice.dev/priority'].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' is not a whole number from -2147483648 to 2147483647'
   - expression: variables.foreign.size() == 0
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ' of the pod template: '
       + (variables.foreign[0] == 'sluice.dev/only-latest'
-        ? 'a pod that replaces a failed one would count as newer, and take the place of the newest request; remove it'
-        : 'is not one that a pod may ask with; these are'
+        ? 'a pod that replaces a failed one would count as newer and supersede the newest request; remove it'
+        : 'not supported; supported annotations are'
           + ' sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority and if-missing')
   - expression: >-
       !variables.fresh.exists(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'])
       || variables.template.spec.?nodeName.orValue('') == ''
     message: >-
-      a pod template with spec.nodeName set makes pods that cannot wait for slots or locks: leave spec.nodeName out (a
-      nodeSelector or node affinity chooses the node too), or remove the annotations sluice.dev/slots,
-      sluice.dev/locks and sluice.dev/rate-limits
+      a pod template with spec.nodeName set creates pods that cannot wait for slots or locks: remove spec.nodeName (use
+      a nodeSelector or node affinity to select the node), or remove the annotations sluice.dev/slots, sluice.dev/locks
+      and sluice.dev/rate-limits
 ---
-# Warns about annotations on a Workflow of Argo or on a JobSet that do not reach the pods, because the pods would silently run
-# without their slots. It refuses nothing, and does nothing where these tools are not installed.
+# Warns about annotations on an Argo Workflow or a JobSet that do not reach the pods, because the pods would silently
+# run without their slots. It denies nothing, and has no effect if these tools are not installed.
 #
-# These tools do not pass on warnings about the Jobs and pods that they create. So this one comes with the object itself.
+# These tools do not forward warnings about the Jobs and pods that they create, so the warning is issued for the parent
+# object.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -4451,7 +4489,8 @@ spec:
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
-    # Argo writes the whole Workflow, which can be large, with each step that begins or ends. So only its creation is looked at.
+    # Only creation is checked, because Argo rewrites the whole Workflow, which can be large, whenever a step starts or
+    # finishes.
     - apiGroups: [argoproj.io]
       apiVersions: ["*"]
       operations: [CREATE]
@@ -4465,7 +4504,7 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [jobsets]
   matchConditions:
-  # A CronWorkflow copies its annotations to its Workflows, and reads no warnings.
+  # A CronWorkflow copies its annotations to its Workflows, and its controller ignores warnings.
   - name: written-by-its-user
     expression: >-
       !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false))
@@ -4477,14 +4516,14 @@ spec:
     expression: request.kind.kind == 'JobSet'
   - name: workflow
     expression: "request.kind.kind == 'CronWorkflow' ? object.spec.workflowSpec : object.spec"
-  # The annotations of each kind of pod that the object describes.
+  # The annotations of each pod template in the object.
   - name: pods
     expression: >-
       variables.isJobSet
       ? object.spec.?replicatedJobs.orValue([]).map(j, j.template.spec.template.?metadata.?annotations.orValue({}))
       : [variables.workflow.?podMetadata.?annotations.orValue({})]
         + variables.workflow.?templates.orValue([]).map(t, t.?metadata.?annotations.orValue({}))
-  # Tools write the same annotations on an object and on its pods: these are right.
+  # Tools often write the same annotations on an object and on its pods, which is harmless.
   - name: own
     expression: >-
       variables.keys.filter(k, k in object.metadata.?annotations.orValue({}) && !variables.pods.exists(p, k in p))
@@ -4497,14 +4536,14 @@ spec:
   validations:
   - expression: variables.own.size() == 0
     messageExpression: >-
-      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': write it into '
+      'annotation ' + variables.own[0] + ' has no effect on a ' + request.kind.kind + ': move it to '
       + (variables.isJobSet ? 'spec.replicatedJobs[].template.spec.template.metadata.annotations'
         : (request.kind.kind == 'CronWorkflow' ? 'spec.workflowSpec.' : 'spec.')
-          + 'templates[].metadata.annotations, and each pod of that template waits for its own slots')
+          + 'templates[].metadata.annotations, so that each pod of that template waits for its own slots')
   - expression: variables.jobs.size() == 0
     messageExpression: >-
-      'the JobSet starts its Jobs itself, so the annotations of sluice.dev on the Job ' + variables.jobs[0].name
-      + ' have no effect: write them into template.spec.template.metadata.annotations, and each pod waits for its own slots'
+      'the JobSet starts its Jobs itself, so the sluice.dev annotations on the Job ' + variables.jobs[0].name
+      + ' have no effect: move them to template.spec.template.metadata.annotations, so that each pod waits for its own slots'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
