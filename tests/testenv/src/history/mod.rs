@@ -13,7 +13,7 @@
 //!
 //! let history = sluice_testenv::history::record("http://127.0.0.1:2379", Scope::namespace("team-a")).await?;
 //! let violations = check(&history, &Assumptions::none());
-//! assert!(violations.is_empty(), "{violations:#?}\n{}", history.story("gpu"));
+//! assert!(violations.is_empty(), "{violations:#?}\n{}", history.transcript("gpu"));
 //! # Ok(())
 //! # }
 //! ```

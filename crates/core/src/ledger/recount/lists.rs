@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::Ledger;
 use super::{CompletedList, ListFreshness};
-use crate::Ledger;
 use crate::data::backoff::back_off_after_timeout;
 use crate::data::bounds::{LIST_BURST, LIST_PAUSE_FACTOR, LIST_PAUSE_MAX, WATCH_PATIENCE};
 use crate::data::{Effect, LimitKey, RequestView, Span};
