@@ -1,4 +1,5 @@
-//! The deprecated blocking API of the SDK, for applications written before [`Wait`].
+//! The deprecated blocking API of the SDK, for applications written before
+//! [`Wait`](crate::client::Wait).
 //!
 //! Each call delegates to [`crate::client`] and blocks until it completes. Requires the `blocking`
 //! feature.

@@ -4,7 +4,7 @@
 //! Safety never depends on it: double grants are prevented by compare-and-swap, the CRD validation
 //! rules, attempts and epochs (docs/internals/design.md, section 3).
 //!
-//! [`decide`] is a pure function from the observed Lease, the local monotonic clock and the
+//! [`decide()`] is a pure function from the observed Lease, the local monotonic clock and the
 //! settings to a [`Step`]. [`stand`] is the task that executes those steps against a
 //! [`LeaseStore`]. The result is a [`Mandate`], a time-limited permission that every writer checks
 //! first. Its duration is measured from the *start* of the attempt that won it.

@@ -26,7 +26,7 @@ thread_local! {
 
 /// The tracing span, its subscriber, and the registered values that accompany a piece of work.
 ///
-/// [`call`](super::call), [`Job::new`](super::Job::new) and
+/// [`call`](super::call()), [`Job::new`](super::Job::new) and
 /// [`IoThread::spawn`](super::IoThread::spawn) propagate it automatically.
 ///
 /// ```

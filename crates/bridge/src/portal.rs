@@ -11,7 +11,7 @@ use super::{CallError, Cancel, Closed, Context};
 
 /// A closure to run on another thread, with the [`Context`] of the thread that created it.
 ///
-/// A job returns nothing. Use [`call`](super::call) to get a result.
+/// A job returns nothing. Use [`call`](super::call()) to get a result.
 ///
 /// ```
 /// use sluice_bridge::Job;

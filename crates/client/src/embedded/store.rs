@@ -20,8 +20,9 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 
 /// An in-process store of limits, locks and claims.
 ///
-/// [`Client::embedded`] creates one together with a client. To change limits later, or to share the
-/// store among clients, create it first and pass it to [`ClientBuilder::store`]:
+/// [`Client::embedded`](crate::Client::embedded) creates one together with a client. To change
+/// limits later, or to share the store among clients, create it first and pass it to
+/// [`ClientBuilder::store`](crate::ClientBuilder::store):
 ///
 /// ```
 /// use sluice::client::{Client, Embedded};
