@@ -59,7 +59,7 @@ fn the_ledger_forbids_clocks_randomness_and_hash_maps() {
 const LAYERS: [(&str, &str); 5] = [
     (
         "crates/api/src",
-        "duration key names rules spec request status granted limit claim lock",
+        "duration key names slot_names rules spec request status granted limit claim lock",
     ),
     (
         "crates/core/src",

@@ -10,10 +10,12 @@ use kube::CustomResource;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use crate::key::quoted;
 use crate::names;
 use crate::rules;
 use crate::slot_names::{
-    MAX_PAUSE_REASON_LENGTH, MAX_PAUSED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES,
+    BadSlotNames, MAX_PAUSE_REASON_LENGTH, MAX_PAUSED_NAMES, MAX_SLOT_NAME_LENGTH, MAX_SLOT_NAMES,
+    SlotNames, check_paused,
 };
 use crate::spec::{
     AllowedNamespaces, MAX_SECONDS, MAX_SLOTS, MIN_LEASE_DURATION_SECONDS, Mode, Order,
@@ -211,6 +213,53 @@ impl ConcurrencyLimitSpec {
             lease_duration_seconds: None,
             lock_delay_seconds: 0,
         }
+    }
+
+    /// Returns a spec with one slot for each name, and defaults for all other fields.
+    ///
+    /// The entries are names, or one range such as `0..3`. Invalid entries are reported later, by
+    /// [`Self::checked_names`] or the API server. Without entries, the limit has no slots.
+    pub fn with_names(entries: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let slot_names: Vec<String> = entries.into_iter().map(Into::into).collect();
+        let slots = SlotNames::parse(&slot_names).map_or(0, |names| names.count());
+        Self {
+            slot_names,
+            ..Self::with_slots(slots)
+        }
+    }
+
+    /// Parses `slotNames` and checks it against the other fields, including `pausedNames`. Returns
+    /// `None` if the limit has no names. [`crate::slot_names::check_key`] checks its key.
+    pub fn checked_names(&self) -> Result<Option<SlotNames>, BadSlotNames> {
+        if self.slot_names.is_empty() {
+            return match self.paused_names.keys().next() {
+                Some(key) => Err(BadSlotNames::PausedWithoutNames { entry: quoted(key) }),
+                None => Ok(None),
+            };
+        }
+        let parsed = SlotNames::parse(&self.slot_names)?;
+        let names = parsed.names().len();
+        if self.decay.is_some() {
+            return Err(BadSlotNames::RateLimit);
+        }
+        if self.mode == Mode::Disabled {
+            return Err(BadSlotNames::Disabled);
+        }
+        if self.slots > parsed.count() {
+            let slots = self.slots;
+            return Err(BadSlotNames::TooManySlots { slots, names });
+        }
+        let mut overrides = self.per_worker.iter().flat_map(|it| &it.overrides);
+        if let Some((worker, &slots)) = overrides.find(|(_, slots)| **slots > parsed.count()) {
+            let worker = quoted(worker);
+            return Err(BadSlotNames::TooManyWorkerSlots {
+                worker,
+                slots,
+                names,
+            });
+        }
+        check_paused(&self.paused_names, self.per_worker.is_some())?;
+        Ok(Some(parsed))
     }
 }
 

@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use crate::key::{Key, quoted};
-use crate::limit::ConcurrencyLimitSpec;
 use crate::names::SLOT_NAMES_PREFIX;
-use crate::spec::Mode;
 
 /// The maximum number of names of a limit.
 pub const MAX_SLOT_NAMES: usize = 1000;
@@ -218,55 +216,6 @@ impl FromStr for SlotNames {
     }
 }
 
-impl ConcurrencyLimitSpec {
-    /// Returns a spec with one slot for each name, and defaults for all other fields.
-    ///
-    /// The entries are names, or one range such as `0..3`. Invalid entries are reported later, by
-    /// [`Self::checked_names`] or the API server. Without entries, the limit has no slots.
-    pub fn with_names(entries: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let slot_names: Vec<String> = entries.into_iter().map(Into::into).collect();
-        let slots = SlotNames::parse(&slot_names).map_or(0, |names| names.count());
-        Self {
-            slot_names,
-            ..Self::with_slots(slots)
-        }
-    }
-
-    /// Parses `slotNames` and checks it against the other fields, including `pausedNames`. Returns
-    /// `None` if the limit has no names. [`check_key`] checks the limit's key.
-    pub fn checked_names(&self) -> Result<Option<SlotNames>, BadSlotNames> {
-        if self.slot_names.is_empty() {
-            return match self.paused_names.keys().next() {
-                Some(key) => Err(BadSlotNames::PausedWithoutNames { entry: quoted(key) }),
-                None => Ok(None),
-            };
-        }
-        let parsed = SlotNames::parse(&self.slot_names)?;
-        let names = parsed.names().len();
-        if self.decay.is_some() {
-            return Err(BadSlotNames::RateLimit);
-        }
-        if self.mode == Mode::Disabled {
-            return Err(BadSlotNames::Disabled);
-        }
-        if self.slots > parsed.count() {
-            let slots = self.slots;
-            return Err(BadSlotNames::TooManySlots { slots, names });
-        }
-        let mut overrides = self.per_worker.iter().flat_map(|it| &it.overrides);
-        if let Some((worker, &slots)) = overrides.find(|(_, slots)| **slots > parsed.count()) {
-            let worker = quoted(worker);
-            return Err(BadSlotNames::TooManyWorkerSlots {
-                worker,
-                slots,
-                names,
-            });
-        }
-        check_paused(&self.paused_names, self.per_worker.is_some())?;
-        Ok(Some(parsed))
-    }
-}
-
 /// Checks that `name` is a valid slot name.
 pub fn check_name(name: &str) -> Result<(), BadSlotNames> {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric());
@@ -397,7 +346,11 @@ fn expand_range(text: &str) -> Result<Vec<String>, BadSlotNames> {
     }
 }
 
-fn check_paused(paused: &BTreeMap<String, String>, is_family: bool) -> Result<(), BadSlotNames> {
+/// Checks the keys and reasons of `spec.pausedNames`. Only a family's keys can have a worker.
+pub(crate) fn check_paused(
+    paused: &BTreeMap<String, String>,
+    is_family: bool,
+) -> Result<(), BadSlotNames> {
     if paused.len() > MAX_PAUSED_NAMES {
         let count = paused.len();
         return Err(BadSlotNames::TooManyPaused { count });

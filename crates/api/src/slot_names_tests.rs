@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::limit::ConcurrencyLimitSpec;
 
 fn names(text: &str) -> Vec<String> {
     text.parse::<SlotNames>().unwrap().names().to_vec()

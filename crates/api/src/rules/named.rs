@@ -2,7 +2,7 @@
 //!
 //! The API server evaluates spec rules on status writes too. Rules on `slotNames` and `pausedNames`
 //! are skipped if the field is absent, and the others return after one check, so unnamed limits pay
-//! almost nothing. [`crate::slot_names`] repeats the spec rules for clients.
+//! almost nothing. `ConcurrencyLimitSpec::checked_names` repeats the spec rules for clients.
 
 use super::SchemaRule;
 
