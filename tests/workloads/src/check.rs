@@ -12,7 +12,7 @@ use crate::workload::{Edit, LEASE, Limit, Workload};
 
 /// The maximum number of pending claims of one process on one limit.
 const PENDING_MAX: usize = 32;
-/// A client may use pooled claims for this long after their limit shrank or was paused.
+/// A client may use pooled claims for this long after their limit shrank, or after the limit or a name was paused.
 const RECALL_WITHIN: Duration = Duration::from_secs(2);
 /// A take may reach its caller this long after it was granted: the SDK's tolerance, plus the network.
 const DELIVERY_WITHIN: Duration = Duration::from_millis(300);
@@ -25,6 +25,15 @@ pub enum Violation {
     /// More slots were in use than the limit has.
     #[error("too many holders: {0:?} makes {1} of {2} slots")]
     Overlap(Use, u64, u64),
+    /// A holder did not get one name for each slot.
+    #[error("wrong number of names: {0:?}")]
+    NameCount(Use),
+    /// A name was in use twice at the same time.
+    #[error("name {1} is already in use: {0:?}")]
+    SharedName(Use, String),
+    /// A use started with a name that was paused, retired or never listed.
+    #[error("name {1} is paused or not in service: {0:?}")]
+    UnavailableName(Use, String),
     /// More was used in some window than the rate allows.
     #[error("rate exceeded by {1:.1} slots in a window that ends with {0:?}")]
     Rate(Use, f64),
@@ -85,6 +94,14 @@ pub fn check_run(workload: &Workload, outcome: &Outcome) -> Result<(), Violation
                 refill,
                 period,
             } => check_rate(uses, slots, f64::from(refill) / period.as_secs_f64())?,
+            Limit::Slots {
+                slots,
+                lock_delay,
+                named: true,
+            } => {
+                check_holders(workload, index, uses.clone())?;
+                check_names(workload, slots, lock_delay, uses)?;
+            }
             Limit::Slots { .. } | Limit::Lock => check_holders(workload, index, uses)?,
         }
     }
@@ -100,7 +117,9 @@ fn check_holders<'a>(
     uses: impl Iterator<Item = &'a Use>,
 ) -> Result<(), Violation> {
     let (slots, lock_delay) = match workload.limits[index] {
-        Limit::Slots { slots, lock_delay } => (u64::from(slots), lock_delay),
+        Limit::Slots {
+            slots, lock_delay, ..
+        } => (u64::from(slots), lock_delay),
         _ => (EXCLUSIVE, Duration::ZERO),
     };
     let mut active: Vec<(Duration, u64)> = Vec::new();
@@ -110,11 +129,8 @@ fn check_holders<'a>(
             (EXCLUSIVE, _) => EXCLUSIVE,
             (_, amount) => amount.into(),
         };
-        // The children of a killed process keep working. Its last renewal was at most a third of the lease ago.
-        let killed_at = workload.processes[current.task.0].killed_at;
-        let orphaned = killed_at.map(|at| at + LEASE.mul_f64(0.6) + lock_delay);
         active.retain(|(until, _)| *until > current.from);
-        active.push((current.until.or(orphaned).unwrap_or(Duration::MAX), weight));
+        active.push((end_of(workload, current, lock_delay), weight));
         let in_use = active.iter().map(|(_, weight)| weight).sum();
         let capacity = capacity(workload, index, slots, current.from);
         if in_use > capacity {
@@ -124,13 +140,75 @@ fn check_holders<'a>(
     Ok(())
 }
 
-/// Returns the largest capacity that a use starting at this time may rely on.
-fn capacity(workload: &Workload, limit: usize, slots: u64, at: Duration) -> u64 {
+fn check_names<'a>(
+    workload: &Workload,
+    slots: u32,
+    lock_delay: Duration,
+    uses: impl Iterator<Item = &'a Use>,
+) -> Result<(), Violation> {
+    let mut in_use_until: BTreeMap<&str, Duration> = BTreeMap::new();
+    for current in uses {
+        if u32::try_from(current.names.len()) != Ok(current.amount) {
+            return Err(Violation::NameCount(current.clone()));
+        }
+        for name in &current.names {
+            let previous = in_use_until.insert(name, end_of(workload, current, lock_delay));
+            if previous.is_some_and(|until| until > current.from) {
+                return Err(Violation::SharedName(current.clone(), name.clone()));
+            }
+            if !name
+                .parse()
+                .is_ok_and(|name| is_available(workload, current, slots, name))
+            {
+                return Err(Violation::UnavailableName(current.clone(), name.clone()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a name was in service and not paused at some time that this use may rely on.
+fn is_available(workload: &Workload, current: &Use, mut slots: u32, name: u32) -> bool {
+    let since = acquired_since(workload, current.from);
+    let changes = workload
+        .changes
+        .iter()
+        .take_while(|it| it.at <= current.from);
+    let mut is_paused = false;
+    for change in changes.filter(|it| it.limit == current.limit) {
+        if change.at + RECALL_WITHIN > since && name < slots && !is_paused {
+            return true;
+        }
+        match change.edit {
+            Edit::Resize(resized) => slots = resized,
+            Edit::PauseName(paused) if paused == name => is_paused = true,
+            Edit::ResumeName(resumed) if resumed == name => is_paused = false,
+            _ => {}
+        }
+    }
+    name < slots && !is_paused
+}
+
+/// Returns when the slots of a use are no longer needed.
+fn end_of(workload: &Workload, current: &Use, lock_delay: Duration) -> Duration {
+    // The children of a killed process keep working. Its last renewal was at most a third of the lease ago.
+    let killed_at = workload.processes[current.task.0].killed_at;
+    let orphaned = killed_at.map(|at| at + LEASE.mul_f64(0.6) + lock_delay);
+    current.until.or(orphaned).unwrap_or(Duration::MAX)
+}
+
+/// Returns the earliest time at which the client may have acquired the slots of a use that starts at this time.
+fn acquired_since(workload: &Workload, at: Duration) -> Duration {
     // A task learns of a grant only when its event loop runs again.
     let blocked = workload.processes.iter().filter_map(|it| it.blocked);
-    let since = blocked
+    blocked
         .filter(|(_, until)| at.abs_diff(*until) < DELIVERY_WITHIN)
-        .fold(at, |since, (from, _)| since.min(from));
+        .fold(at, |since, (from, _)| since.min(from))
+}
+
+/// Returns the largest capacity that a use starting at this time may rely on.
+fn capacity(workload: &Workload, limit: usize, slots: u64, at: Duration) -> u64 {
+    let since = acquired_since(workload, at);
     let (mut current, mut largest) = (slots, 0);
     for change in workload.changes.iter().filter(|it| it.limit == limit) {
         if change.at > at {
@@ -143,6 +221,7 @@ fn capacity(workload: &Workload, limit: usize, slots: u64, at: Duration) -> u64 
             Edit::Resize(slots) => slots.into(),
             Edit::Pause => 0,
             Edit::Resume => slots,
+            Edit::PauseName(_) | Edit::ResumeName(_) => current,
         };
     }
     largest.max(current)

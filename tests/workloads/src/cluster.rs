@@ -10,7 +10,8 @@ use sluice::controller::transport::{Kind, Watched};
 use sluice::controller::{self, Config};
 use sluice::election::LeaseNews;
 use sluice::ledger::{
-    ClaimOptions, Decay, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, MemoryBounds, Mode, Name, Span,
+    ClaimOptions, Decay, LOCK_UNITS, LimitKey, LimitKind, LimitSpec, MemoryBounds, Mode, Name,
+    NamedSlots, Span,
 };
 use sluice_client::{Clock, Stamp};
 use sluice_sim::rng::Dice;
@@ -116,6 +117,8 @@ impl Cluster {
                 Edit::Resize(slots) => spec.capacity = slots.into(),
                 Edit::Pause => spec.mode = Mode::Paused,
                 Edit::Resume => spec.mode = Mode::Active,
+                Edit::PauseName(name) => set_paused(spec, name, true),
+                Edit::ResumeName(name) => set_paused(spec, name, false),
             });
         });
     }
@@ -219,13 +222,32 @@ impl Way for Cluster {
     }
 }
 
+fn slot_name(number: u32) -> Name {
+    number.to_string().into()
+}
+
+fn set_paused(spec: &mut LimitSpec, name: u32, is_paused: bool) {
+    let Some(names) = &mut spec.names else { return };
+    let mut paused = names.paused().clone();
+    match is_paused {
+        true => paused.insert(slot_name(name), "maintenance".into()),
+        false => paused.remove(&slot_name(name)),
+    };
+    *names = Arc::new(NamedSlots::clone(names).with_paused(paused));
+}
+
 fn spec_of(limit: Limit) -> (LimitKind, LimitSpec) {
     let span = |time: Duration| Span::seconds(time.as_secs());
     match limit {
         Limit::Lock => (LimitKind::Lock, LimitSpec::new(LOCK_UNITS)),
-        Limit::Slots { slots, lock_delay } => {
+        Limit::Slots {
+            slots,
+            lock_delay,
+            named,
+        } => {
             let mut spec = LimitSpec::new(slots.into());
             spec.lock_delay = span(lock_delay);
+            spec.names = named.then(|| Arc::new(NamedSlots::new((0..slots).map(slot_name))));
             (LimitKind::Limit, spec)
         }
         Limit::Rate {

@@ -59,10 +59,18 @@ pub fn generate(seed: u64) -> Workload {
         let from = generator.millis(2_000);
         first.blocked = Some((from, from + generator.millis(9_000)));
     }
+    let mut changes = generator.changes();
+    if generator.dice.one_in(2) {
+        changes.extend(generator.add_names());
+        changes.sort_by_key(|change| change.at);
+        if seed % 10 < 2 {
+            processes.extend(generator.name_loops());
+        }
+    }
     Workload {
         seed,
         latency,
-        changes: generator.changes(),
+        changes,
         limits: generator.limits,
         processes,
     }
@@ -84,6 +92,7 @@ impl Generator {
                 false => Limit::Slots {
                     slots: self.dice.one_of(&[1, 2, 4, 4, 8, 50]),
                     lock_delay: Duration::from_secs(self.dice.one_of(&[0, 10])),
+                    named: false,
                 },
             };
             self.limits.push(limit);
@@ -247,6 +256,50 @@ impl Generator {
                 self.number(1, (slots / share).max(1))
             }
         }
+    }
+
+    /// Gives most semaphores slot names, and returns changes that pause some of the names for a while.
+    fn add_names(&mut self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for limit in 0..self.limits.len() {
+            let Limit::Slots { slots, named, .. } = &mut self.limits[limit] else {
+                continue;
+            };
+            *named = !self.dice.one_in(4);
+            // Names are assigned in order, so a short run uses only the first few.
+            let candidates = if *named { (*slots).min(4) } else { 0 };
+            for name in 0..candidates {
+                if self.dice.one_in(2) {
+                    let paused_at = self.millis(2_000);
+                    let resumed_at = paused_at + self.millis(8_000);
+                    let edits = [
+                        (paused_at, Edit::PauseName(name)),
+                        (resumed_at, Edit::ResumeName(name)),
+                    ];
+                    changes.extend(edits.map(|(at, edit)| Change { at, limit, edit }));
+                }
+            }
+        }
+        changes
+    }
+
+    /// Returns a process that loops on the first named limit. Most other processes finish too soon to hold a name for
+    /// long after it is paused.
+    fn name_loops(&self) -> Option<Process> {
+        let is_named = |limit: &Limit| matches!(limit, Limit::Slots { named: true, .. });
+        let step = Step {
+            demand: vec![(self.limits.iter().position(is_named)?, 1)],
+            work: Duration::from_millis(300),
+            ..Step::default()
+        };
+        let task = Task {
+            start: Duration::ZERO,
+            steps: vec![step; 20],
+        };
+        Some(Process {
+            tasks: vec![task; 3],
+            ..Process::default()
+        })
     }
 
     /// Every change is undone later, so that all requests can be granted in the end.

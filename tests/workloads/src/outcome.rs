@@ -13,6 +13,8 @@ pub struct Use {
     pub limit: usize,
     /// The slots used. For a rate limit, without those that were refunded later.
     pub amount: u32,
+    /// The slot names that the guard reported, if the limit has names.
+    pub names: Vec<String>,
     /// When the acquisition returned.
     pub from: Duration,
     /// When the work finished; `None` if the process was killed first.

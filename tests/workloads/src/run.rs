@@ -215,14 +215,22 @@ impl Context {
         let refund = |amount: u32| amount * step.refund_percent.unwrap_or(0) / 100;
         let from = self.cluster.elapsed();
         let first = locked(&self.outcome).uses.len();
-        let uses = step.demand.iter().map(|&(limit, amount)| Use {
-            task,
-            limit,
-            amount: amount - refund(amount),
-            from,
-            until: None,
-        });
-        locked(&self.outcome).uses.extend(uses);
+        for &(limit, amount) in &step.demand {
+            let names = match (self.limits[limit], &slots) {
+                (Limit::Slots { named: true, .. }, Some(slots)) => {
+                    slots.names(&Workload::name(limit))
+                }
+                _ => Ok(Vec::new()),
+            };
+            locked(&self.outcome).uses.push(Use {
+                task,
+                limit,
+                amount: amount - refund(amount),
+                names: names.map_err(|error| error.to_string())?,
+                from,
+                until: None,
+            });
+        }
         let until = (from + step.work).max(step.hangs_until);
         if until > from {
             self.cluster.sleep_until(until).await;

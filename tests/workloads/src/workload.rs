@@ -29,6 +29,8 @@ pub enum Limit {
         slots: u32,
         /// `lockDelaySeconds`.
         lock_delay: Duration,
+        /// Whether the slots have names, which are the numbers from 0.
+        named: bool,
     },
     /// A lock. An amount of 0 requests it in shared mode.
     Lock,
@@ -63,6 +65,10 @@ pub enum Edit {
     Pause,
     /// Resumes the limit.
     Resume,
+    /// Pauses one slot name.
+    PauseName(u32),
+    /// Resumes one slot name.
+    ResumeName(u32),
 }
 
 /// A process with one client.

@@ -90,3 +90,9 @@ fn finds_a_claim_for_each_waiting_task() {
     let floods = |it: &Violation| matches!(it, Violation::Cost(..));
     assert!(is_found(SeededBug::UnboundedPendingClaims, 9, floods));
 }
+
+#[test]
+fn finds_a_reused_claim_that_keeps_a_paused_name() {
+    let is_paused = |it: &Violation| matches!(it, Violation::UnavailableName(..));
+    assert!((0..2).any(|kind| is_found(SeededBug::PausedNameReused, kind, is_paused)));
+}

@@ -1,8 +1,9 @@
 //! Workloads that each verify one guarantee, in addition to the general checks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use sluice_workloads::workload::{GiveUp, LEASE, Limit, Process, Step, Task};
+use sluice_workloads::workload::{Change, Edit, GiveUp, LEASE, Limit, Process, Step, Task};
 use sluice_workloads::{Options, Outcome, Violation, Workload, check, check_run, run};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -12,8 +13,19 @@ fn millis(milliseconds: u64) -> Duration {
 }
 
 fn slots(slots: u32) -> Limit {
-    let lock_delay = Duration::ZERO;
-    Limit::Slots { slots, lock_delay }
+    Limit::Slots {
+        slots,
+        lock_delay: Duration::ZERO,
+        named: false,
+    }
+}
+
+fn named(slots: u32) -> Limit {
+    Limit::Slots {
+        slots,
+        lock_delay: Duration::ZERO,
+        named: true,
+    }
 }
 
 fn rate(slots: u32, refill: u32, seconds: u32) -> Limit {
@@ -209,6 +221,50 @@ fn prompt_refunds_are_used_again() {
     let calls = workload(&[rate(1_000, 100, 1)], vec![vec![task(SECOND, call, 40)]]);
     // The calls use 2,000 slots. Without the refunds they would take 20,000, in 190 s.
     assert!(run_checked(&calls).duration < Some(SECOND * 20));
+}
+
+#[test]
+fn a_loop_on_a_named_limit_reuses_its_claims() {
+    for tasks in [1, 4] {
+        let calls = task(SECOND, step(&[(0, 1)], millis(5)), 1_000 / tasks);
+        let outcome = run_checked(&workload(&[named(4)], vec![vec![calls; tasks]]));
+        let writes_per_call = outcome.log.len() as f64 / 1_000.0;
+        assert!(writes_per_call < 0.1, "{tasks} tasks: {writes_per_call}");
+    }
+}
+
+#[test]
+fn pooled_claims_give_up_paused_and_retired_names_after_the_current_use() {
+    let calls = task(Duration::ZERO, step(&[(0, 1)], millis(200)), 15);
+    let mut workload = workload(&[named(6)], vec![vec![calls; 6]]);
+    let (at, limit) = (SECOND * 2, 0);
+    let edits = [Edit::PauseName(0), Edit::PauseName(1), Edit::Resize(4)];
+    workload.changes = edits.map(|edit| Change { at, limit, edit }).into();
+    let outcome = run_checked(&workload);
+    let names_between = |from, until| {
+        let uses = outcome
+            .uses
+            .iter()
+            .filter(|it| (from..until).contains(&it.from));
+        let names = uses.flat_map(|it| &it.names).map(String::as_str);
+        Vec::from_iter(names.collect::<BTreeSet<_>>())
+    };
+    assert_eq!(names_between(SECOND, at), ["0", "1", "2", "3", "4", "5"]);
+    // The recalls take a few round trips.
+    assert_eq!(names_between(at + millis(50), Duration::MAX), ["2", "3"]);
+}
+
+#[test]
+fn the_check_finds_a_shared_name() {
+    let holder = task(Duration::ZERO, step(&[(0, 1)], SECOND), 1);
+    let workload = workload(&[named(2)], vec![vec![holder; 2]]);
+    let mut outcome = run_checked(&workload);
+    outcome.uses[1].names = outcome.uses[0].names.clone();
+    let checked = check_run(&workload, &outcome);
+    assert!(
+        matches!(checked, Err(Violation::SharedName(..))),
+        "{checked:?}"
+    );
 }
 
 /// Violates the assumption that calls report through `spent` in the order of their takes.
