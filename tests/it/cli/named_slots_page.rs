@@ -109,6 +109,9 @@ async fn examples_work_as_documented() {
     for expected in ENVIRONMENTS.into_iter().chain(["disk full"]) {
         assert!(holders.contains(expected), "{holders}");
     }
+    reader.run_through("sluice set names").await;
+    let environments = values_of(&world, "ENVIRONMENT", 4).await;
+    assert!(environments.contains("dune"), "{environments:?}");
     reader.run_through("sluice set slots").await;
     assert_eq!(reader.lines.next(), None);
     let (staging, gpu) = tokio::join!(world.limit_now("staging"), world.limit_now("gpu"));
@@ -116,8 +119,8 @@ async fn examples_work_as_documented() {
     assert_eq!(staging.spec()["slotNames"][3], "dune");
     assert_eq!(staging.spec()["pausedNames"]["birch"], Value::Null);
     assert_eq!(gpu.spec()["pausedNames"]["worker-1:2"], "ECC errors");
-    // The holder of the retired name keeps it.
-    assert_eq!(values_of(&world, "ENVIRONMENT", 3).await, environments);
+    // The holders of retired names keep them.
+    assert_eq!(values_of(&world, "ENVIRONMENT", 4).await, environments);
     world.finish().await;
 }
 
