@@ -242,7 +242,7 @@ impl KeeperProcess {
         let output = child.stdout.take();
         let output = output.ok_or_else(|| failed(std::io::Error::other("stdout is not piped")))?;
         let (sender, receiver) = tokio::sync::mpsc::channel(CHANNEL_CAPACITY);
-        std::thread::spawn(move || messages(output).try_for_each(|it| sender.blocking_send(it)));
+        std::thread::spawn(move || messages(output).all(|it| sender.blocking_send(it).is_ok()));
         Ok(Self { child, receiver })
     }
 

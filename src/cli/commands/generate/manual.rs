@@ -3,6 +3,7 @@
 //! Options, exit codes and explanations shared by several commands are documented only once. A test
 //! fails if the checked-in file is out of date.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -10,11 +11,8 @@ use clap::{Arg, Command};
 use schemars::{JsonSchema, schema_for};
 use serde_json::Value;
 
-use crate::cli::commands::acquire;
-use crate::cli::commands::check;
-use crate::cli::commands::get;
 use crate::cli::commands::queue::QueueRow;
-use crate::cli::commands::why;
+use crate::cli::commands::{acquire, check, get, why};
 use crate::cli::exit;
 use crate::cli::query::rows::{HolderRow, LimitRow};
 use crate::controller::reference_of_metrics;
@@ -290,11 +288,11 @@ fn table(fields: &[Field], path: &str, seen: &mut BTreeMap<String, String>) -> S
         let field = field.trim_start_matches(ITEM);
         let name = field.rsplit('.').next().unwrap_or_default();
         let key = format!("{name} {kind} {description}");
-        if seen.contains_key(&key) {
-            repeated.push(format!("`{field}`"));
-        } else {
-            seen.insert(key, link(path));
+        if let Entry::Vacant(entry) = seen.entry(key) {
+            entry.insert(link(path));
             let _ = writeln!(out, "| `{field}`{kind} | {description} |");
+        } else {
+            repeated.push(format!("`{field}`"));
         }
     }
     if !repeated.is_empty() {
