@@ -178,6 +178,7 @@ async fn on(
     fixture.full_tenant().await?;
     let assumptions = Assumptions::none()
         .written_by_hand(by_hand)
+        .watch_gaps()
         .ended_claims_kept(ENDED_CLAIMS_SECONDS);
     let beliefs = Beliefs::default();
 

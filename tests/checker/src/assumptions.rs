@@ -14,6 +14,8 @@ pub struct Assumptions {
     ended_claims_seconds: Option<i64>,
     clocks_differ_percent: i64,
     has_exact_times: bool,
+    has_watch_gaps: bool,
+    lag_max_ms: Option<i64>,
 }
 
 /// How long a controller keeps ended claims by default, in seconds.
@@ -67,6 +69,28 @@ impl Assumptions {
     pub fn exact_times(mut self) -> Self {
         self.has_exact_times = true;
         self
+    }
+
+    /// Watches may skip or reorder writes at any time, so their order does not prove that a controller observed a request.
+    #[must_use]
+    pub fn watch_gaps(mut self) -> Self {
+        self.has_watch_gaps = true;
+        self
+    }
+
+    /// Every status write is decided from a cache that contains all writes older than this. Holds only without faults.
+    #[must_use]
+    pub fn lag_at_most(mut self, milliseconds: i64) -> Self {
+        self.lag_max_ms = Some(milliseconds);
+        self
+    }
+
+    pub(super) fn has_watch_gaps(&self) -> bool {
+        self.has_watch_gaps
+    }
+
+    pub(super) fn lag_max_ms(&self) -> Option<i64> {
+        self.lag_max_ms
     }
 
     /// How many milliseconds longer than it looks the time between two writes may be.

@@ -19,6 +19,8 @@
 //! | `holder a gpu`, `claimant a gpu` | creates a pod, or a claim, and grants it one slot |
 //! | `raise a`, `run a`, `finish a`, `fail a` | increments the attempt; runs the pod; terminates it; marks it Failed without proof |
 //! | `renew a 3`, `give-back a`, `revoke a Expired` | renews, releases or revokes a claim |
+//! | `hold a gpu`, `extend a 1 90` | creates a claim with a 24 h lease and `until` = now; renews it with this `seq` and `until` |
+//! | `linger gpu 30` | rewrites the `lingerSeconds` of the first lease |
 //! | `release gpu a` | releases the slots of `a` as an operator |
 //! | `ungate a`, `delete a` | removes the gate of `a` without a record; deletes `a` |
 //! | `by-hand` | attributes the last write to the test, so it is not reported as a violation |
@@ -122,6 +124,15 @@ impl Script {
                 format!("{verb} {name} attempt={}", self.attempt(name) + 1)
             }
             ["renew", name, seq] => format!(r#"edit {name} renew={{"seq":{seq}}}"#),
+            ["hold", name, key, ref spec @ ..] => {
+                let (until, spec) = (time(self.seconds), spec.join(" "));
+                let renew = json!({"seq": 0, "until": until});
+                format!("claim {name} {key} leaseDurationSeconds=86400 renew={renew} {spec}")
+            }
+            ["extend", name, seq, until] => {
+                let until = time(until.parse().unwrap());
+                format!(r#"edit {name} renew={{"seq":{seq},"until":"{until}"}}"#)
+            }
             ["give-back", name] => format!("edit {name} release=true"),
             ["revoke", name, reason] => format!("write {name} phase=Revoked reason={reason}"),
             _ => return None,
@@ -179,6 +190,10 @@ impl Script {
             }),
             // The pod garbage collector changes only the phase: the container is still reported as running.
             ["fail", name] => self.edit(name, |pod| pod["status"]["phase"] = json!("Failed")),
+            ["linger", name, seconds] => self.edit(name, |limit| {
+                let status = &mut limit["status"];
+                status["leases"][0]["lingerSeconds"] = seconds.parse().unwrap();
+            }),
             ["ungate", name] => self.edit(name, open_gate),
             ["release", name, holder] => {
                 let released = format!("other, {}", self.uid(holder));
@@ -211,8 +226,7 @@ impl Script {
     pub(super) fn write(&mut self, kind: Kind, name: &str, mut object: Option<Value>) {
         self.revision += 1;
         if let (Some(object), 1..) = (&mut object, self.seconds) {
-            let time = jiff::Timestamp::from_second(START_SECONDS + self.seconds).unwrap();
-            object["metadata"]["managedFields"] = json!([{"time": time.to_string()}]);
+            object["metadata"]["managedFields"] = json!([{"time": time(self.seconds)}]);
         }
         match &object {
             Some(object) => self.objects.insert(name.to_owned(), (kind, object.clone())),
@@ -276,13 +290,19 @@ impl Script {
         });
         if *kind == Kind::Claim {
             lease["kind"] = json!("Claim");
-            lease["lingerSeconds"] = json!(26);
+            lease["lingerSeconds"] = json!(self.lease_seconds(holder) * 21 / 20 + 5);
         }
         match self.objects[place].0 {
             Kind::Lock => lease["mode"] = json!("Exclusive"),
             _ => lease["slots"] = json!(1),
         }
         lease
+    }
+
+    /// The lease that a claim requests, and is granted.
+    fn lease_seconds(&self, claim: &str) -> u64 {
+        let spec = &self.objects[claim].1["spec"];
+        spec["leaseDurationSeconds"].as_u64().unwrap_or(20)
     }
 
     fn attempt(&self, holder: &str) -> u64 {
@@ -319,7 +339,8 @@ impl Script {
                 open_gate(pod);
             });
         } else {
-            let terms = "leaseDurationSeconds=20 lockDelaySeconds=5";
+            let lease = self.lease_seconds(holder);
+            let terms = format!("leaseDurationSeconds={lease} lockDelaySeconds=5");
             let grants = &record["leases"];
             self.play(&format!(
                 "write {holder} phase=Granted {terms} grants={grants}"
@@ -328,9 +349,15 @@ impl Script {
     }
 }
 
+/// Formats an offset from the start as an API timestamp.
+fn time(seconds: i64) -> String {
+    let time = jiff::Timestamp::from_second(START_SECONDS + seconds);
+    time.unwrap().to_string()
+}
+
 fn pod(slots: &str, gates: Value) -> Value {
     let mut pod = json!({
-        "metadata": {"annotations": {}},
+        "metadata": {"annotations": {}, "labels": {"sluice.dev/managed": "true"}},
         "spec": {"containers": [{"name": "main"}], "schedulingGates": gates},
         "status": {"phase": "Pending"},
     });

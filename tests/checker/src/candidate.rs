@@ -22,6 +22,8 @@ pub(super) struct Claimant {
     pub(super) granted_seq: i64,
     /// When it was granted or renewed last.
     pub(super) renewed_at: i64,
+    /// Whether any of its versions was a hold.
+    pub(super) was_hold: bool,
     /// When it was revoked.
     pub(super) revoked_at: Option<i64>,
     /// When a final phase, or its release, was written.
@@ -39,6 +41,7 @@ impl Claimant {
             granted_at: None,
             granted_seq: 0,
             renewed_at: now,
+            was_hold: false,
             revoked_at: None,
             ended_at: None,
             gone_at: None,
@@ -64,6 +67,7 @@ impl Claimant {
         if gone {
             self.gone_at.get_or_insert(now);
         }
+        self.was_hold |= claim.until_ms.is_some();
         self.gone = gone;
         self.last = Arc::clone(claim);
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use super::assumptions::Assumptions;
 use super::change::Change;
 use super::cluster_state::ClusterState;
+use super::intervals::{Intervals, LeaseInterval};
 use super::rules::{self, Rule};
 use super::scope::Scope;
 use super::version::{History, ObjectRef};
@@ -31,6 +32,7 @@ pub struct HistoryChecker {
     assumptions: Assumptions,
     rules: Vec<Box<dyn Rule>>,
     world: ClusterState,
+    intervals: Intervals,
 }
 
 impl fmt::Debug for HistoryChecker {
@@ -47,6 +49,7 @@ impl HistoryChecker {
             scope: scope.clone(),
             rules: rules::all(scope),
             world: ClusterState::new(&assumptions),
+            intervals: Intervals::default(),
             assumptions,
         }
     }
@@ -60,12 +63,35 @@ impl HistoryChecker {
         at_ms: i64,
     ) -> Vec<Violation> {
         let change = self.world.write(place, write, Some(at_ms));
+        self.intervals.record(&self.world, &change);
         self.check_change(revision, &change)
+    }
+
+    /// Returns the intervals of all leases so far that a holder has used. Takes from rate limits are omitted.
+    #[must_use]
+    pub fn lease_intervals(&self) -> Vec<LeaseInterval> {
+        self.intervals.used()
     }
 
     /// From now on, proves nothing about this pod or claim. For example, a person forged what only controllers write.
     pub fn excuse(&mut self, uid: &str) {
         self.world.excused.insert(uid.to_owned());
+    }
+
+    /// Declares that the server's clock is now this far ahead of the times passed to [`Self::write`].
+    pub fn set_clock_ahead(&mut self, ahead_ms: i64) {
+        self.world.clock_ahead_ms = ahead_ms;
+    }
+
+    /// Declares that a controller overestimated the server's clock at this time. A hold that was not
+    /// renewed since may expire before its `until`.
+    pub fn clock_misread(&mut self, at_ms: i64) {
+        self.world.clock_misread_at = Some(at_ms);
+    }
+
+    /// Declares that a controller's watch may have skipped or reordered writes up to this revision.
+    pub fn watch_gap(&mut self, revision: i64) {
+        self.world.watch_gap = revision;
     }
 
     /// The store was restored from a backup that holds these objects. Nothing is proven about pods and claims that were
@@ -108,6 +134,10 @@ impl<'a> Report<'a> {
             revision: 0,
             violations: Vec::new(),
         }
+    }
+
+    pub(super) fn assumptions(&self) -> &'a Assumptions {
+        self.assumptions
     }
 
     /// Whether gates are removed without grants at the present revision.

@@ -1,6 +1,7 @@
 //! The checker's view of one version of a claim, written from the CRD descriptions independently of
 //! the product.
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::grammar::{Mention, claim_mentions};
@@ -25,7 +26,11 @@ pub struct Claim {
     pub created: String,
     /// It lives as long as a pod, and needs no renewals.
     pub follows_pod: bool,
+    /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
+    pub may_give_up: bool,
     pub seq: i64,
+    /// The end of a hold on the server's clock, in milliseconds since 1970. `None` if the claim is not a hold.
+    pub until_ms: Option<i64>,
     pub release: bool,
     pub phase: Phase,
     pub reason: String,
@@ -100,7 +105,9 @@ impl Claim {
             priority: spec["priority"].as_i64().unwrap_or(0).min(0),
             created: text(&metadata["creationTimestamp"]),
             follows_pod: spec["podRef"].is_object(),
+            may_give_up: !spec["timeoutSeconds"].is_null() || !spec["onlyLatest"].is_null(),
             seq: spec["renew"]["seq"].as_i64().unwrap_or(0),
+            until_ms: until_ms(spec),
             release: spec["release"] == true,
             phase,
             reason: text(&status["reason"]),
@@ -139,6 +146,14 @@ impl Claim {
     pub(super) fn ran_out(&self) -> bool {
         self.phase == Phase::Revoked && matches!(self.reason.as_str(), "Expired" | "PodEnded")
     }
+}
+
+/// Reads `renew.until`, unless the claim is of a kind that ignores it. An invalid time never arrives.
+fn until_ms(spec: &Value) -> Option<i64> {
+    let is_ignored =
+        spec["podRef"].is_object() || spec["reusable"] == true || spec["kind"] == "RateLimit";
+    let until = spec["renew"]["until"].as_str().filter(|_| !is_ignored)?;
+    Some(until.parse().map_or(i64::MAX, Timestamp::as_millisecond))
 }
 
 #[cfg(test)]

@@ -33,6 +33,12 @@ pub(super) struct ClusterState {
     nodes: BTreeSet<String>,
     /// Pods and claims of which nothing is proven.
     pub(super) excused: BTreeSet<String>,
+    /// How far the server's clock is ahead of the times of the writes, in milliseconds.
+    pub(super) clock_ahead_ms: i64,
+    /// The last time at which a controller's estimate of the server's clock was too late.
+    pub(super) clock_misread_at: Option<i64>,
+    /// The revision up to which a controller's watch may have skipped or reordered writes.
+    pub(super) watch_gap: i64,
     clocks_differ_percent: i64,
     blur_ms: i64,
 }
@@ -49,6 +55,10 @@ pub(super) struct Place {
     /// Every (holder, token) that a status here ever named.
     issued: BTreeSet<(String, i64)>,
     pub(super) highest_token: i64,
+    /// The highest `leaseDurationSeconds` of any version.
+    pub(super) longest_lease_seconds: i64,
+    /// Whether any version had no `leaseDurationSeconds`.
+    pub(super) had_default_lease: bool,
     /// Holders whose end was proven, or who were released by an operator: their leases are gone for good.
     pub(super) settled: BTreeSet<String>,
 }
@@ -71,6 +81,8 @@ pub(super) struct Held {
     pub(super) entry: Entry,
     /// The largest capacity of the limit while the holder had this entry.
     pub(super) capacity: i64,
+    /// The highest `lingerSeconds` that the entry had.
+    pub(super) longest_linger_seconds: Option<i64>,
 }
 
 /// One pod, from its creation on.
@@ -109,6 +121,8 @@ impl ClusterState {
             places: places.collect(),
             excused: self.excused.into_iter().chain(known).collect(),
             now: self.now,
+            clock_ahead_ms: self.clock_ahead_ms,
+            clock_misread_at: self.clock_misread_at,
             clocks_differ_percent: self.clocks_differ_percent,
             blur_ms: self.blur_ms,
             ..Self::default()
@@ -133,6 +147,15 @@ impl ClusterState {
     /// How much time a controller's clock counts at most, while `time` passes by the server's clock.
     pub(super) fn shown_at_most(&self, time: i128) -> i128 {
         time.saturating_mul(i128::from(self.clocks_differ_percent).saturating_add(100)) / 100
+    }
+
+    /// Returns the earliest time at which a controller may treat `until` as past, or `None` if the
+    /// claim is not a hold. That is any time if a controller misread the server's clock since the
+    /// last renewal.
+    pub(super) fn hold_end(&self, claimant: &Claimant) -> Option<i64> {
+        let until = claimant.last.until_ms?.saturating_sub(self.clock_ahead_ms);
+        let is_misread = self.clock_misread_at >= Some(claimant.renewed_at);
+        Some(if is_misread { 0 } else { until })
     }
 
     /// Takes the next version. Returns what it changed.
@@ -366,6 +389,9 @@ impl Place {
                 held: BTreeMap::new(),
                 released: BTreeSet::new(),
             });
+        self.had_default_lease |= limit.lease_seconds.is_none();
+        let lease = limit.lease_seconds.unwrap_or(0);
+        self.longest_lease_seconds = self.longest_lease_seconds.max(lease);
         incarnation.last = Arc::clone(limit);
         incarnation.released.extend(limit.released.iter().cloned());
         for entry in limit.status.entries() {
@@ -375,10 +401,13 @@ impl Place {
                 .or_insert_with(|| Held {
                     entry: entry.clone(),
                     capacity: limit.slots,
+                    longest_linger_seconds: None,
                 });
             if held.entry.token != entry.token {
                 held.capacity = limit.slots;
+                held.longest_linger_seconds = None;
             }
+            held.longest_linger_seconds = held.longest_linger_seconds.max(entry.linger_seconds);
             held.entry = entry.clone();
             held.capacity = held.capacity.max(limit.slots);
             self.issued.insert((entry.uid.clone(), entry.token));

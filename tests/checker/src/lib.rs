@@ -12,8 +12,10 @@
 //! times, and also checks that a pod's presumed termination settles for `settleSeconds`.
 //!
 //! The checker assumes that the API server never reuses a UID and that its clock goes backwards
-//! only on a restore. Names and sessions may repeat: a claim is identified by its UID, and two
-//! holders that use the same claim count as two.
+//! only on a restore. It also assumes that a watch delivers writes in order, and that no controller
+//! overestimates the server's clock, unless a test declares otherwise. Names and sessions may
+//! repeat: a claim is identified by its UID, and two holders
+//! that use the same claim count as two.
 //!
 //! Each [`Invariant`] has at least one invalid test history that must be reported under its number.
 //! Valid histories must pass.
@@ -46,6 +48,7 @@ mod cluster_state;
 mod evidence;
 mod grammar;
 mod holder_logs;
+mod intervals;
 mod job;
 #[allow(
     missing_docs,
@@ -80,6 +83,7 @@ mod write;
 pub use assumptions::Assumptions;
 pub use checker::{HistoryChecker, check};
 pub use holder_logs::{Belief, check_beliefs};
+pub use intervals::LeaseInterval;
 pub use quiescence::check_quiescent;
 pub use scenario::{Held, Outcome, Scenario, Scene};
 pub use scope::Scope;

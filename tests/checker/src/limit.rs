@@ -44,6 +44,8 @@ pub struct Limit {
     pub allows: Allows,
     /// Slots are freed only with proof that their holder has ended.
     pub confirmed: bool,
+    /// The longest lease that it grants to a claim, if its owner has set one.
+    pub lease_seconds: Option<i64>,
     /// Holders that an operator released by annotation.
     pub released: BTreeSet<String>,
     /// How fast slots come back, for a limit with a rate.
@@ -159,6 +161,7 @@ impl Limit {
                 _ => Allows::Same,
             },
             confirmed: spec["releasePolicy"] == "Confirmed",
+            lease_seconds: spec["leaseDurationSeconds"].as_i64(),
             released: released
                 .map(|uid| uid.trim().to_owned())
                 .filter(|uid| !uid.is_empty())

@@ -13,6 +13,8 @@ const LOCKS: &str = "sluice.dev/locks";
 const RATES: &str = "sluice.dev/rate-limits";
 const IF_MISSING: &str = "sluice.dev/if-missing";
 const PRIORITY: &str = "sluice.dev/priority";
+const TIMEOUT: &str = "sluice.dev/timeout";
+const ONLY_LATEST: &str = "sluice.dev/only-latest";
 const ATTEMPT: &str = "sluice.dev/attempt";
 const GRANTED: &str = "sluice.dev/granted";
 
@@ -37,6 +39,8 @@ pub struct Pod {
     /// What it takes for a rate, or which entry cannot be read.
     pub rates: Result<Vec<Mention>, String>,
     pub ignores_missing: bool,
+    /// It can stop waiting for another reason than a grant: a timeout, or a newer request.
+    pub may_give_up: bool,
     /// `None` if it cannot be read.
     pub attempt: Option<Attempt>,
     /// The record of its grant, as written.
@@ -74,6 +78,7 @@ impl Pod {
             mentions: mentions(namespace, annotation(SLOTS), annotation(LOCKS)),
             rates: mentions(namespace, annotation(RATES), None),
             ignores_missing: annotation(IF_MISSING) == Some("Ignore"),
+            may_give_up: annotation(TIMEOUT).or(annotation(ONLY_LATEST)).is_some(),
             attempt: Attempt::from_annotation(annotation(ATTEMPT)),
             record: granted.as_deref().map(|text| Record::read(text, namespace)),
             granted,

@@ -14,6 +14,7 @@ use super::cluster_state::ClusterState;
 use super::evidence::{End, has_ended, was_released};
 use super::limit::{Limit, Mode};
 use super::request::Entry;
+use super::rules::hold;
 use super::slot_names::is_complete;
 use super::version::{History, Kind, ObjectRef};
 use super::violation::{Invariant, Violation};
@@ -31,12 +32,14 @@ pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Viol
     }
     let mut report = Report::new(assumptions);
     report.revision = history.revision();
+    let read = history.read_seconds();
+    let now = read.map_or(world.now, |it| it.saturating_mul(1000));
     for (place, at) in &world.places {
         let Some(limit) = at.current.as_deref().filter(|limit| counts(limit)) else {
             continue;
         };
         let mut add = |message| report.add(Invariant::Quiescence, place, message);
-        leftovers(&world, place, limit)
+        leftovers(&world, place, limit, now)
             .into_iter()
             .for_each(&mut add);
         forgotten(&world, place, limit)
@@ -46,8 +49,6 @@ pub fn check_quiescent(history: &History, assumptions: &Assumptions) -> Vec<Viol
             add("it has not ended its recount".into());
         }
     }
-    let read = history.read_seconds();
-    let now = read.map_or(world.now, |it| it.saturating_mul(1000));
     for claimant in world.claims.values() {
         if let Some(message) = overdue(claimant, now, assumptions) {
             let claim = &claimant.last;
@@ -67,15 +68,15 @@ fn counts(limit: &Limit) -> bool {
 }
 
 /// Entries of holders that have ended, of attempts that were given up, or with outdated names.
-fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<String> {
+fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit, now: i64) -> Vec<String> {
     let told = |entry: &Entry| match world.candidate(&entry.uid) {
         None => Some("which never existed"),
         Some(holder) if is_over(holder, limit) => Some("which has ended"),
-        Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
-            Some("which is gone or was revoked")
-        }
         Some(_) if was_released(world, place, limit, &entry.uid) => {
             Some("which an operator released")
+        }
+        Some(Candidate::Claim(claim)) if claim.gone || claim.last.phase.is_final() => {
+            (!lingers(world, place, claim, now)).then_some("which is gone or was revoked")
         }
         Some(holder) if gave_up(holder, entry) => Some("whose request gave that attempt up"),
         Some(holder) if limit.is_named() && lacks_names(holder, place, entry) => {
@@ -93,6 +94,17 @@ fn leftovers(world: &ClusterState, place: &ObjectRef, limit: &Limit) -> Vec<Stri
             ))
         })
         .collect()
+}
+
+/// Returns `true` if a deleted or revoked hold still has to occupy its slots.
+fn lingers(world: &ClusterState, place: &ObjectRef, claimant: &Claimant, now: i64) -> bool {
+    let since = claimant.revoked_at.or(claimant.gone_at);
+    since
+        .filter(|_| claimant.may_believe())
+        .is_some_and(|since| {
+            let linger = hold::linger_ms(world, place, claimant, since);
+            linger.is_some_and(|linger| now.saturating_sub(since) < linger)
+        })
 }
 
 /// Whether the holder does not need its lease any more.
@@ -161,6 +173,14 @@ fn overdue(claimant: &Claimant, now: i64, assumptions: &Assumptions) -> Option<S
     let since = |moment: i64| now.saturating_sub(moment) / 1000;
     let silent = since(claimant.renewed_at);
     if claimant.holds() && !claim.follows_pod && claimant.renewed_at > 0 {
+        // A hold gets 15 s after its last renewal, even if that was after its end.
+        let observed = hold::OBSERVED_MS / 1000;
+        if let Some(late) = claim.until_ms.map(since)
+            && late > observed
+            && silent > observed + OVERDUE_SECONDS
+        {
+            return Some(format!("its hold ended {late} s ago, and is Granted still"));
+        }
         let most = claim.expiry_ms() / 1000 + OVERDUE_SECONDS;
         return (silent > most)
             .then(|| format!("it was not renewed for {silent} s, and is Granted still"));

@@ -40,11 +40,13 @@ pub enum Invariant {
     Isolation,
     /// 16: each named slot is granted with a free name, and a holder's lease and record have the same names.
     Names,
+    /// 17: a limit grants nothing to a lower priority while a request is waiting for that limit alone.
+    Priority,
 }
 
 impl Invariant {
     /// All of them, in order.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Capacity,
         Self::OneLease,
         Self::OpenGate,
@@ -61,6 +63,7 @@ impl Invariant {
         Self::Rate,
         Self::Isolation,
         Self::Names,
+        Self::Priority,
     ];
 
     /// Its number, from 1.
@@ -83,6 +86,7 @@ impl Invariant {
             Self::Rate => 14,
             Self::Isolation => 15,
             Self::Names => 16,
+            Self::Priority => 17,
         }
     }
 }

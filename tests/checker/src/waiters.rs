@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::candidate::Candidate;
 use super::claim::{Claim, Phase};
 use super::cluster_state::ClusterState;
 use super::limit::{Allows, Limit, Mode};
@@ -80,6 +81,16 @@ pub(super) fn grantable(world: &ClusterState) -> Vec<(ObjectRef, String)> {
             )
         })
         .collect()
+}
+
+/// Returns `true` if this pod or claim is queued for the limit at `place`, and for no other.
+pub(super) fn waits_only_for(world: &ClusterState, uid: &str, place: &ObjectRef) -> bool {
+    let waiter = match world.candidate(uid) {
+        Some(Candidate::Pod(pod)) => waiting_pod(world, &pod.last),
+        Some(Candidate::Claim(claim)) => waiting_claim(world, &claim.last),
+        None => None,
+    };
+    waiter.is_some_and(|it| it.wants.keys().eq([place]))
 }
 
 /// Where a limit shares fairly, a later request of the same priority may go first.

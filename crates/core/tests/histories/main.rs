@@ -15,7 +15,8 @@ use sluice_core::{GrantedLease, Uid};
 
 /// Returns a checker for the log of an in-memory server, which reports the first violation.
 fn checker() -> random::Judge {
-    let mut checker = HistoryChecker::new(&Scope::Everything, Assumptions::none().exact_times());
+    let assumptions = Assumptions::none().exact_times().watch_gaps();
+    let mut checker = HistoryChecker::new(&Scope::Everything, assumptions);
     let mut revision = 0;
     // The holders that each limit counts, and deleted Jobs whose pods may still be running.
     let (mut counted, mut jobs) = (BTreeMap::new(), BTreeSet::new());

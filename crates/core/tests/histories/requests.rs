@@ -50,6 +50,7 @@ fn pod(view: &RequestView) -> objects::Pod {
         mentions: mentions(view, false),
         rates: mentions(view, true),
         ignores_missing: ignores_missing(view),
+        may_give_up: may_give_up(view),
         attempt: view.attempt.map(attempt),
         granted: view.granted.as_ref().map(|it| format!("{:?}", it.attempt)),
         record: view.granted.as_ref().map(|it| Ok(record(it))),
@@ -77,7 +78,9 @@ fn claim(view: &RequestView, claim: &ClaimView) -> objects::Claim {
         priority: view.priority.into(),
         created: view.arrival.0.to_string(),
         follows_pod: claim.pod.is_some(),
+        may_give_up: may_give_up(view),
         seq: number(claim.seq),
+        until_ms: claim.until.map(|it| number(it.0 / 1_000)),
         release: claim.release,
         phase: match claim.phase {
             ClaimPhase::Pending => objects::Phase::Pending,
@@ -112,6 +115,10 @@ fn mentions(view: &RequestView, for_rate: bool) -> Result<Vec<objects::Mention>,
 
 fn ignores_missing(view: &RequestView) -> bool {
     matches!(&view.ask, Ask::Wants(wants) if wants.ignore_missing)
+}
+
+fn may_give_up(view: &RequestView) -> bool {
+    matches!(&view.ask, Ask::Wants(it) if it.timeout.is_some() || it.only_latest.is_some())
 }
 
 fn record(granted: &Granted) -> objects::Record {

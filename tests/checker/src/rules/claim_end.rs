@@ -4,8 +4,9 @@
 //! (`release`) or loses them through a durable `Revoked`. If the holder may be unaware of the
 //! revocation, or the claim is deleted, the slots stay reserved until no holder can still consider
 //! its lease valid. Server timestamps are never later than the real time, so a reported lease
-//! really was removed too early.
+//! really was removed too early. [`hold`] has the shorter time for holds.
 
+use super::hold;
 use crate::candidate::Claimant;
 use crate::change::LimitChange;
 use crate::claim::Phase;
@@ -30,6 +31,10 @@ pub(super) fn claim_loss(
     let is_void = claim.record().is_some_and(|record| {
         record.lease_on(&change.place).is_none() && entry.attempt < record.attempt
     });
+    let linger_after = |since: Option<i64>| {
+        let of_hold = since.and_then(|it| hold::linger_ms(world, &change.place, claimant, it));
+        of_hold.unwrap_or_else(|| linger_ms(entry, claimant))
+    };
     match claim.phase {
         Phase::Denied | Phase::TimedOut | Phase::Released => None,
         Phase::Granted | Phase::Revoked if is_void => None,
@@ -52,7 +57,7 @@ pub(super) fn claim_loss(
         Phase::Granted | Phase::Unknown => too_early(
             world,
             claimant.gone_at,
-            linger_ms(entry, claimant),
+            linger_after(claimant.gone_at),
             "its object went",
             entry,
         ),
@@ -71,7 +76,7 @@ pub(super) fn claim_loss(
         Phase::Revoked => too_early(
             world,
             claimant.revoked_at,
-            linger_ms(entry, claimant),
+            linger_after(claimant.revoked_at),
             "it was revoked by force",
             entry,
         ),

@@ -5,9 +5,9 @@
 //!
 //! A claim may expire 1.05 lease durations after its last renewal. A grant may lapse after 15 s,
 //! but only if the claim waited for more than half its lease and was never renewed. All times are
-//! server timestamps.
+//! server timestamps. [`hold`] has the earlier expiry of holds.
 
-use super::Rule;
+use super::{Rule, hold};
 use crate::candidate::Claimant;
 use crate::change::Change;
 use crate::checker::Report;
@@ -111,10 +111,15 @@ fn revoked_early(world: &ClusterState, claimant: &Claimant, old: &Claim) -> Opti
     } else {
         old.expiry_ms()
     };
-    (passed < world.at_least(at_least)).then(|| {
-        format!(
-            "it was revoked {passed} ms after its last renewal, seq {}, and its lease lasts {at_least} ms",
-            old.seq
-        )
+    if passed >= world.at_least(at_least) || hold::has_ended(world, claimant) {
+        return None;
+    }
+    let seq = old.seq;
+    let revoked = format!("it was revoked {passed} ms after its last renewal, seq {seq}");
+    let left = |end: i64| end.saturating_sub(world.now);
+    Some(match world.hold_end(claimant).map(left) {
+        None => format!("{revoked}, and its lease lasts {at_least} ms"),
+        Some(left @ 1..) => format!("{revoked}, and {left} ms before the end of its hold"),
+        Some(_) => format!("{revoked}, and a hold lasts at least 15 s"),
     })
 }

@@ -9,11 +9,13 @@ mod capacity;
 mod claim_end;
 mod claim_lifecycle;
 mod epoch;
+pub(super) mod hold;
 mod isolation;
 mod names;
 mod once;
 mod open_gate;
 mod physical;
+mod priority;
 mod rate;
 mod recount;
 mod release;
@@ -46,6 +48,8 @@ pub(super) fn all(scope: &Scope) -> Vec<Box<dyn Rule>> {
         Box::new(batch::BatchChain),
         Box::new(epoch::Epoch),
         Box::new(claim_lifecycle::ClaimLifecycle),
+        Box::new(hold::Hold),
+        Box::new(priority::Priority::default()),
         Box::new(rate::Rate::default()),
         Box::new(names::Names::default()),
     ]

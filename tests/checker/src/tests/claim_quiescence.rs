@@ -1,6 +1,7 @@
 //! Tests invariant 10 for claims: final states in which the controller still has work to do. Leases
 //! last 20 s.
 
+use super::holds::until_100;
 use super::told;
 use crate::builder::{START_SECONDS, Script};
 use crate::quiescence::check_quiescent;
@@ -91,4 +92,21 @@ fn an_ended_claim_is_kept_too_long() {
     let history = "at 1; claim a gpu; write a phase=Denied";
     quiet(history, 60);
     restless(history, 72, "is kept still");
+}
+
+#[test]
+fn a_hold_outlives_its_end_by_at_most_15_s() {
+    quiet(until_100(""), 115);
+    restless(until_100(""), 116, "its hold ended 16 s ago");
+    // The waiter died, so `until` is still the time of the creation.
+    let dead = "at 1; limit gpu 1; hold a gpu; at 100; write gpu +a; open_gate a gpu";
+    quiet(dead, 116);
+    restless(dead, 126, "its hold ended 125 s ago");
+}
+
+#[test]
+fn the_lease_of_a_deleted_hold_is_left_after_its_end() {
+    let deleted = until_100("at 20; delete a");
+    quiet(&deleted, 104);
+    restless(&deleted, 106, "which is gone or was revoked");
 }

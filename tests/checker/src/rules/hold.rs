@@ -1,0 +1,118 @@
+//! Invariants 4 and 12 for holds, which are claims with `renew.until`.
+//!
+//! `until` changes only with a renewal, and only ever shortens the lease. A hold may expire once
+//! the server's clock has reached `until` and its last renewal is 15 s old. The lease of a deleted
+//! hold stays until `until` plus the lock delay, and its `lingerSeconds` may be shortened to that
+//! time but no further. Only a hold may exceed the default maximum lease of one hour.
+
+use super::Rule;
+use crate::candidate::Claimant;
+use crate::change::{Change, HolderChange, LimitChange};
+use crate::checker::Report;
+use crate::claim::Claim;
+use crate::cluster_state::ClusterState;
+use crate::request::Entry;
+use crate::version::ObjectRef;
+use crate::violation::Invariant;
+
+/// How long a controller must observe a hold's last renewal before it acts on `until`, in milliseconds.
+pub(crate) const OBSERVED_MS: i64 = 15_000;
+/// Maximum lease on limits that set none, in seconds.
+const LEASE_MAX_SECONDS: i64 = 3_600;
+/// The same for a hold.
+const HOLD_LEASE_MAX_SECONDS: i64 = 86_400;
+
+/// Checks `until`, the granted lease, and changes of `lingerSeconds`.
+pub(super) struct Hold;
+
+impl Rule for Hold {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+        match change {
+            Change::Claim(change) => {
+                let found = [moved_end(change), excessive_lease(world, change)];
+                for message in found.into_iter().flatten() {
+                    report.add(Invariant::ClaimLife, &change.place, message);
+                }
+            }
+            Change::Limit(change) => {
+                let entries = change.new.iter().flat_map(|new| new.status.entries());
+                for message in entries.filter_map(|it| short_linger(world, change, it)) {
+                    report.add(Invariant::Release, &change.place, message);
+                }
+            }
+            Change::Pod(_) | Change::Node => {}
+        }
+    }
+}
+
+fn moved_end(change: &HolderChange<Claim>) -> Option<String> {
+    let (old, new) = (change.old.as_deref()?, change.new.as_deref()?);
+    (old.until_ms != new.until_ms && old.seq == new.seq)
+        .then(|| "its `until` changed without a higher seq".to_owned())
+}
+
+/// Reports a grant with a longer lease than any version of its limits allowed.
+fn excessive_lease(world: &ClusterState, change: &HolderChange<Claim>) -> Option<String> {
+    let claim = change.became(Claim::is_granted)?;
+    let default = if world.claims.get(&change.uid)?.was_hold {
+        HOLD_LEASE_MAX_SECONDS
+    } else {
+        LEASE_MAX_SECONDS
+    };
+    let leases = claim.record()?.leases.iter();
+    let places = leases.filter_map(|lease| world.places.get(&lease.limit));
+    let always_capped = places.clone().filter(|it| !it.had_default_lease);
+    let longest = places.map(|it| it.longest_lease_seconds);
+    let lowest_cap = always_capped.map(|it| it.longest_lease_seconds).min();
+    let most = lowest_cap.unwrap_or_else(|| longest.fold(default, i64::max));
+    let lease = claim.lease_seconds;
+    (lease > most).then(|| format!("it was granted a lease of {lease} s; the maximum is {most} s"))
+}
+
+/// Reports a `lingerSeconds` that would let the next leader free a hold's slots too early.
+fn short_linger(world: &ClusterState, change: &LimitChange, entry: &Entry) -> Option<String> {
+    let claimant = world.claims.get(&entry.uid)?;
+    world.hold_end(claimant)?;
+    let before = change.old.as_ref()?.status.entry(&entry.uid)?;
+    let is_shortened = entry.linger_seconds < before.linger_seconds && entry.token == before.token;
+    if !is_shortened || claimant.last.release || world.excused.contains(&entry.uid) {
+        return None;
+    }
+    let (holder, seconds) = (entry.holder(), entry.linger_seconds.unwrap_or(0));
+    if claimant.holds() {
+        return (seconds < claimant.last.lease_seconds).then(|| {
+            format!("the linger of hold {holder} was cut to {seconds} s while it can be extended")
+        });
+    }
+    let since = claimant.revoked_at.or(claimant.gone_at);
+    let since = since.filter(|it| *it > 0 && claimant.may_believe())?;
+    let required = linger_ms(world, &change.place, claimant, since)?;
+    let covered = world.passed_ms(since);
+    let covered = covered.saturating_add(seconds.saturating_mul(1000));
+    (covered < world.at_least(required))
+        .then(|| format!("the linger of hold {holder} was cut to {seconds} s, before its end"))
+}
+
+/// Returns `true` if the claim is a hold that a controller may revoke because of its `until`.
+pub(super) fn has_ended(world: &ClusterState, claimant: &Claimant) -> bool {
+    let is_past = |end| world.passed_ms(end) > 0;
+    world.hold_end(claimant).is_some_and(is_past)
+        && world.passed_ms(claimant.renewed_at) >= world.at_least(OBSERVED_MS)
+}
+
+/// Returns how long a hold's lease at `place` must stay after it was deleted or revoked at `since`,
+/// in milliseconds. `None` if the claim is not a hold.
+pub(crate) fn linger_ms(
+    world: &ClusterState,
+    place: &ObjectRef,
+    claimant: &Claimant,
+    since: i64,
+) -> Option<i64> {
+    let (end, claim) = (world.hold_end(claimant)?, &claimant.last);
+    let held = world.incarnation(place, &world.limit(place)?.uid)?;
+    let written = held.held.get(&claim.uid)?.longest_linger_seconds;
+    let whole = written.map_or(claim.linger_ms(), |it| it.saturating_mul(1000));
+    // `lingerSeconds` is the expiry plus this limit's lock delay, rounded up to seconds.
+    let lock_delay = whole.saturating_sub(claim.expiry_ms()).max(0) / 1000 * 1000;
+    Some(whole.min(end.saturating_add(lock_delay).saturating_sub(since)))
+}

@@ -1,0 +1,224 @@
+//! Invariant 17: a limit grants nothing to a lower priority while a request is waiting for that
+//! limit alone.
+//!
+//! A controller decides from its caches, so a grant is reported only if the controller must have
+//! known both the waiting request and the limit's present spec. There are two kinds of proof:
+//!
+//! - **Watch order.** The leader wrote this spec's status before the waiting request's last change,
+//!   and the grantee was created later still, in the same watch: same kind and namespace. A
+//!   controller that knows the grantee then knows the rest, however far it lags.
+//! - **Bounded lag**, if a test declares it: both are older than the bound.
+//!
+//! The rule skips the documented exceptions (a waiting request that names several limits, namespace
+//! shares, replacement pods of services) and the cases that object versions cannot decide: Jobs,
+//! whose priority comes from a `PriorityClass`; rates; workers; requests that may be timing out;
+//! and grants that have already started in another limit.
+
+use std::collections::BTreeMap;
+
+use super::Rule;
+use crate::change::{Change, HolderChange, LimitChange};
+use crate::checker::Report;
+use crate::claim::Phase;
+use crate::cluster_state::ClusterState;
+use crate::limit::{Limit, Status};
+use crate::pod::Pod;
+use crate::request::Entry;
+use crate::version::{Kind, ObjectRef};
+use crate::violation::Invariant;
+use crate::waiters::waits_only_for;
+
+/// The label by which a controller watches pods.
+const MANAGED: &str = "sluice.dev/managed";
+/// Labels that mark the pods of a Deployment, StatefulSet or DaemonSet.
+const SERVICE_LABELS: [&str; 3] = [
+    "pod-template-hash",
+    "controller-revision-hash",
+    "statefulset.kubernetes.io/pod-name",
+];
+
+/// The position of a write in the history.
+#[derive(Clone, Copy)]
+struct Moment {
+    revision: i64,
+    at_ms: i64,
+}
+
+/// A pod or claim whose gate is closed.
+struct Request {
+    place: ObjectRef,
+    created: Moment,
+    changed: Moment,
+    priority: i64,
+    /// A stale cache may have any of its earlier priorities.
+    highest_priority: i64,
+    /// Whether it must reserve against lower priorities, as far as the object itself shows.
+    reserves: bool,
+    /// Whether it may be a replacement pod, which bypasses reservations.
+    may_replace: bool,
+}
+
+/// Checks each new lease against the requests that are waiting.
+#[derive(Default)]
+pub(super) struct Priority {
+    requests: BTreeMap<String, Request>,
+    /// For each limit, the first of the latest status writes that have the same leader and spec,
+    /// and only grant and release.
+    steady_since: BTreeMap<ObjectRef, Moment>,
+}
+
+impl Rule for Priority {
+    fn check(&mut self, world: &ClusterState, change: &Change, report: &mut Report<'_>) {
+        let now = Moment {
+            revision: report.revision,
+            at_ms: world.now,
+        };
+        match change {
+            Change::Pod(change) => {
+                let is_waiting = |pod: &&Pod| pod.gated && change.place.kind == Kind::Pod;
+                let pod = change.new.as_deref().filter(is_waiting);
+                let request = pod.map(|pod| Request {
+                    reserves: !pod.may_give_up
+                        && pod.labels.contains_key(MANAGED)
+                        && pod.rates.as_ref().is_ok_and(Vec::is_empty),
+                    may_replace: SERVICE_LABELS.iter().any(|it| pod.labels.contains_key(*it)),
+                    ..Request::new(&change.place, pod.priority, now)
+                });
+                self.record(change, request);
+            }
+            Change::Claim(change) => {
+                let claim = change
+                    .new
+                    .as_deref()
+                    .filter(|it| it.phase == Phase::Pending);
+                let request = claim.map(|claim| Request {
+                    reserves: !claim.may_give_up && !claim.rate,
+                    ..Request::new(&change.place, claim.priority, now)
+                });
+                self.record(change, request);
+            }
+            Change::Limit(change) => {
+                self.record_limit(change, now);
+                for entry in &change.fresh {
+                    if let Some(message) = self.overtaken(world, change, entry, report) {
+                        report.add(Invariant::Priority, &change.place, message);
+                    }
+                }
+            }
+            Change::Node => {}
+        }
+    }
+}
+
+impl Request {
+    fn new(place: &ObjectRef, priority: i64, now: Moment) -> Self {
+        Self {
+            place: place.clone(),
+            created: now,
+            changed: now,
+            priority,
+            highest_priority: priority,
+            reserves: false,
+            may_replace: false,
+        }
+    }
+
+    fn shares_watch_with(&self, other: &Self) -> bool {
+        self.place.kind == other.place.kind && self.place.namespace == other.place.namespace
+    }
+}
+
+impl Priority {
+    /// Records a version of a pod or claim. `request` is `None` if it is no longer waiting.
+    fn record<T: PartialEq>(&mut self, change: &HolderChange<T>, request: Option<Request>) {
+        let known = self.requests.remove(&change.uid);
+        let Some(mut request) = request else { return };
+        if let Some(known) = known {
+            request.created = known.created;
+            request.highest_priority = known.highest_priority.max(request.priority);
+            request.may_replace |= known.may_replace;
+            if change.old == change.new {
+                request.changed = known.changed;
+            }
+        }
+        self.requests.insert(change.uid.clone(), request);
+    }
+
+    fn record_limit(&mut self, change: &LimitChange, now: Moment) {
+        let known = self.steady_since.remove(&change.place);
+        let (Some(old), Some(new)) = (change.old.as_deref(), change.new.as_deref()) else {
+            return;
+        };
+        let (before, after) = (&old.status, &new.status);
+        if !after.fenced || spec(old) != spec(new) {
+            return;
+        }
+        let since = if before.batch == after.batch {
+            // A user's write: the leader may not know of an edited status.
+            known.filter(|_| before == after)
+        } else {
+            // An adoption can displace a grant that was already decided.
+            let is_adopted =
+                |it: &Entry| !change.fresh.contains(it) && before.entry(&it.uid).is_none();
+            let is_same_leader = (before.epoch, &before.leader) == (after.epoch, &after.leader);
+            let is_steady = is_same_leader && !after.entries().any(is_adopted);
+            known.filter(|_| is_steady).or(Some(now))
+        };
+        self.steady_since
+            .extend(since.map(|it| (change.place.clone(), it)));
+    }
+
+    /// Reports a request of higher priority that the controller ignored when it granted `entry`.
+    fn overtaken(
+        &self,
+        world: &ClusterState,
+        change: &LimitChange,
+        entry: &Entry,
+        report: &Report<'_>,
+    ) -> Option<String> {
+        let (place, limit) = (&change.place, change.new.as_deref()?);
+        let is_plain =
+            limit.decay.is_none() && limit.namespace_max.is_none() && limit.owners.is_empty();
+        let steady = self.steady_since.get(place).filter(|_| is_plain)?;
+        let grantee = self.requests.get(&entry.uid).filter(|it| !it.may_replace)?;
+        let assumptions = report.assumptions();
+        let is_known = |waiting: &Request| {
+            let changed = waiting.changed.revision;
+            let by_order = !assumptions.has_watch_gaps()
+                && waiting.shares_watch_with(grantee)
+                && steady.revision.max(world.watch_gap) < changed
+                && changed < grantee.created.revision;
+            let age = world.now - waiting.changed.at_ms.max(steady.at_ms) - assumptions.blur_ms();
+            by_order || assumptions.lag_max_ms().is_some_and(|lag| age > lag)
+        };
+        let held = &world.incarnation(place, &limit.uid)?.held;
+        let (_, waiting) = self.requests.iter().find(|(uid, waiting)| {
+            waiting.priority > grantee.highest_priority
+                && waiting.reserves
+                && is_known(waiting)
+                && !held.contains_key(*uid)
+                && !world.excused.contains(*uid)
+                && waits_only_for(world, uid, place)
+        })?;
+        (!has_lease_elsewhere(world, place, &entry.uid)).then(|| {
+            format!(
+                "{} of priority {} was granted while {} of priority {} is waiting",
+                grantee.place, grantee.priority, waiting.place, waiting.priority
+            )
+        })
+    }
+}
+
+/// Returns a limit without its status.
+fn spec(limit: &Limit) -> Limit {
+    Limit {
+        status: Status::default(),
+        ..limit.clone()
+    }
+}
+
+fn has_lease_elsewhere(world: &ClusterState, place: &ObjectRef, uid: &str) -> bool {
+    let others = world.places.iter().filter(|(other, _)| *other != place);
+    let mut limits = others.filter_map(|(_, at)| at.current.as_ref());
+    limits.any(|limit| limit.status.entry(uid).is_some())
+}
