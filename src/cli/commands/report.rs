@@ -21,6 +21,8 @@ use crate::controller::translate;
 use crate::ledger::{LimitKey, LimitKind, Units};
 
 mod holders;
+mod host;
+mod lines;
 mod script;
 mod uses;
 
@@ -32,8 +34,8 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Arguments of `sluice report`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-CMD must print one line per use: the consumer's name or address, followed by a count if it is more
-than one.
+CMD must print one line per use: the consumer's host name or address, followed by a space and a
+count if it is more than one. Any other line is an error, and the last report remains in effect.
 
 Examples:
   sluice report licences/matlab --every 30s -- flexlm-users 27000@flex MATLAB
@@ -63,6 +65,8 @@ pub(in crate::cli) struct Arguments {
 struct Count {
     outside: Units,
     by_holders: Units,
+    /// The number of holders whose uses cannot be recognized, and so may be part of `outside`.
+    unidentified: usize,
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
@@ -96,6 +100,12 @@ fn parse_interval(text: &str) -> Result<Duration, CliError> {
 }
 
 fn print_count(target: &LimitKey, count: Count) -> Result<(), CliError> {
+    if count.unidentified > 0 {
+        output::print_notes(&[format!(
+            "{} of {target} recorded no host name or address to compare, so the same use may count as both held and outside; upgrade the client",
+            output::format::counted(count.unidentified, "holder")
+        )]);
+    }
     output::print_line(&format!(
         "{target}: {} used outside Sluice, {} by holders",
         count.outside, count.by_holders
@@ -126,6 +136,10 @@ async fn report(
     Ok(Count {
         outside,
         by_holders,
+        unidentified: match outside {
+            0 => 0,
+            _ => uses::unidentified(&uses, &holders),
+        },
     })
 }
 

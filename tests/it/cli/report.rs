@@ -7,6 +7,8 @@ use serde_json::json;
 use sluice::api::names;
 
 use super::json as shown;
+use super::run::{Running, UNTIL_GO};
+use crate::support::tools::ended;
 use crate::support::{Shell, World, commands};
 
 /// A script that lists these uses.
@@ -114,6 +116,67 @@ async fn what_cannot_be_counted_is_not_reported() {
     note(&world, None).await;
     world.pod("sim").slots("matlab").create().await;
     world.running("sim").await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_uncertain_line_leaves_the_last_report_in_effect() {
+    let world = World::with_limit("cli-report-lines", "matlab", 20).await;
+    world.sluice(&report(&world, "matlab", "echo desk-1 4"));
+    let last = annotation(&world, "matlab").await.unwrap();
+    assert!(last.starts_with("4 "), "{last}");
+    for line in ["17", "0", "null", "10.0.0.7|17", "desk-1,17"] {
+        let error = world.sluice_fails(&report(&world, "matlab", &format!("echo {line}")));
+        assert!(error.contains(&format!("{line:?} in line 1")), "{error}");
+    }
+    assert_eq!(annotation(&world, "matlab").await, Some(last));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_process_counts_once_whatever_its_description() {
+    let world = World::with_limit("cli-report-hosts", "matlab", 4).await;
+    let script = format!("echo held > held; {UNTIL_GO}");
+    let holder = Running::start(&world, "run --slots matlab=2 --holder 'desk-1: x'", &script);
+    holder.wrote(&world, "held").await;
+    let claim = world.all_claims().await.remove(0).metadata;
+    let recorded = claim.annotations.unwrap();
+    let mut hosts = vec![recorded[names::HOST].clone(), "127.0.0.1:53412".to_owned()];
+    hosts.extend(
+        recorded
+            .get(names::ADDRESSES)
+            .iter()
+            .flat_map(|it| it.split(','))
+            .map(str::to_owned),
+    );
+    let count = |host: &str| {
+        let line = report(&world, "matlab", &format!("echo {host} 2"));
+        let (_, output, notes) = ended(&mut world.sluice_command(&line));
+        output + &notes
+    };
+    for host in hosts {
+        let output = count(&host);
+        assert!(
+            output.ends_with(": 0 used outside Sluice, 2 by holders\n"),
+            "{host}: {output}"
+        );
+    }
+    assert!(count("desk-1").ends_with(": 2 used outside Sluice, 0 by holders\n"));
+
+    // The claim of an older client has only its description.
+    let name = claim.name.unwrap();
+    world.kubectl(&format!(
+        "annotate slotclaim {name} {}- {}-",
+        names::HOST,
+        names::ADDRESSES
+    ));
+    assert!(count("desk-1").ends_with(": 0 used outside Sluice, 2 by holders\n"));
+    let output = count("10.9.9.9");
+    assert!(
+        output.contains("recorded no host name or address"),
+        "{output}"
+    );
+    assert!(holder.go().0.success());
     world.finish().await;
 }
 

@@ -1,20 +1,23 @@
-//! Resolves the holders of a limit to the host names and addresses of their pods and nodes, as an
-//! external system would see them.
+//! Resolves the holders of a limit to the host names and addresses of their pods, nodes and
+//! machines, as an external system would see them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};
 
-use super::uses::{HolderHosts, normalize_host};
+use super::host::{LOCALHOST, normalize_host};
+use super::uses::HolderHosts;
 use crate::api::SlotClaim;
+use crate::api::names::{ADDRESSES, HOST};
 use crate::cli::args::Server;
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::query::rows;
 use crate::ledger::{HolderKind, Lease, LimitObject};
 
-/// Host names of the scheduled pods in a namespace, indexed by pod name and by pod or owner uid.
+/// Host names of the scheduled pods in a namespace, indexed by pod name or address, and by pod
+/// or owner uid.
 #[derive(Default)]
 struct PodHosts {
     by_name: BTreeMap<String, BTreeSet<String>>,
@@ -40,16 +43,29 @@ pub(super) async fn read(
             claims.insert(namespace, by_uid.collect());
         }
     }
+    let own_host = nix::unistd::gethostname().ok();
+    let own_host = own_host.map(|it| normalize_host(&it.to_string_lossy()));
     let holder = |lease: &Lease| {
         let namespace = lease.namespace.as_str();
         let claims = claims.get(namespace);
         let claim = claims.and_then(|it| it.get(lease.uid.as_str()));
+        let names = pods.get(namespace).map(|pods| match claim {
+            Some(claim) => claim_names(claim, pods),
+            None => pods
+                .by_uid
+                .get(lease.uid.as_str())
+                .cloned()
+                .unwrap_or_default(),
+        });
+        let mut names = names.unwrap_or_default();
+        // A loopback address in the script's output means the machine that runs the script.
+        if own_host.as_ref().is_some_and(|it| names.contains(it)) {
+            names.insert(LOCALHOST.to_owned());
+        }
         HolderHosts {
             slots: lease.amount.units(),
-            names: pods
-                .get(namespace)
-                .map(|pods| names_of(lease, claim, pods))
-                .unwrap_or_default(),
+            names,
+            is_process: claim.is_some(),
         }
     };
     Ok(rows::entries(limit)
@@ -57,41 +73,39 @@ pub(super) async fn read(
         .collect())
 }
 
-/// Returns the host names and addresses of one holder.
-fn names_of(lease: &Lease, claim: Option<&SlotClaim>, pods: &PodHosts) -> BTreeSet<String> {
-    let Some(claim) = claim else {
-        return pods
-            .by_uid
-            .get(lease.uid.as_str())
-            .cloned()
-            .unwrap_or_default();
-    };
-    // The default descriptions are `host: program` and `host, process 7`.
-    let holder = claim.spec.holder.as_str();
-    let host_name = holder.split([':', ',', ' ']).next().unwrap_or_default();
+/// Returns the host name and addresses that a claim's client recorded. For a process in a pod, adds
+/// those of the pod.
+fn claim_names(claim: &SlotClaim, pods: &PodHosts) -> BTreeSet<String> {
+    let recorded = |key| claim.annotations().get(key).map(String::as_str);
+    let host = recorded(HOST).or_else(|| host_in_default_description(&claim.spec.holder));
+    let addresses = recorded(ADDRESSES).into_iter().flat_map(|it| it.split(','));
     let pod = claim.spec.pod_ref.as_ref().map(|pod| pod.name.as_str());
-    let mut names: BTreeSet<String> = [normalize_host(host_name)]
-        .into_iter()
-        .filter(|it| !it.is_empty())
+    let own = host.into_iter().chain(addresses).chain(pod);
+    let own: BTreeSet<String> = own
+        .map(|it| normalize_host(it.trim()))
+        .filter(|it| !it.is_empty() && it != LOCALHOST)
         .collect();
-    // A process in a pod uses the pod's host name.
-    for name in [Some(host_name), pod].into_iter().flatten() {
-        names.extend(
-            pods.by_name
-                .get(&normalize_host(name))
-                .into_iter()
-                .flatten()
-                .cloned(),
-        );
-    }
-    names
+    let of_pods = own.iter().filter_map(|it| pods.by_name.get(it)).flatten();
+    of_pods.chain(&own).cloned().collect()
+}
+
+/// Returns the host of `HOST: PROGRAM` or `HOST, process PID`. Clients that do not record their host
+/// write these descriptions by default. Any other description is free text.
+fn host_in_default_description(description: &str) -> Option<&str> {
+    let of_process = description.split_once(", process ");
+    let of_process = of_process.filter(|(_, id)| id.parse::<u32>().is_ok());
+    let (host, _) = of_process.or_else(|| description.split_once(": "))?;
+    (!host.contains(' ')).then_some(host)
 }
 
 async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError> {
     let api: Api<Pod> = Api::namespaced(server.client.clone(), namespace);
     let what = format!("pods in namespace {namespace}");
     let all = list_all(&api, &what, |pod| {
+        // The addresses of a terminated pod may belong to another pod by now.
+        let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
         pod.spec.as_ref().is_some_and(|it| it.node_name.is_some())
+            && !matches!(phase, Some("Succeeded" | "Failed"))
     });
     let mut pods = PodHosts::default();
     for pod in all.await? {
@@ -103,24 +117,33 @@ async fn pods_of(server: &Server, namespace: &str) -> Result<PodHosts, CliError>
                 .or_default()
                 .extend(names.iter().cloned());
         }
-        pods.by_name.insert(normalize_host(&pod.name_any()), names);
+        // A pod on the host network shares its addresses with every process on the node.
+        let shares_network = pod.spec.as_ref().and_then(|it| it.host_network) == Some(true);
+        let addresses = addresses(&pod).filter(|_| !shares_network);
+        for name in addresses.chain([pod.name_any()]) {
+            let known = pods.by_name.entry(normalize_host(&name)).or_default();
+            known.extend(names.iter().cloned());
+        }
     }
     Ok(pods)
 }
 
-/// Returns the name, host name and addresses of a pod, plus the name and address of its node.
+/// Returns the name, host name and addresses of a pod, plus the name and addresses of its node.
 fn names(pod: &Pod) -> BTreeSet<String> {
     let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
     let mut names = vec![pod.name_any()];
     names.extend(spec.and_then(|it| it.hostname.clone()));
     names.extend(spec.and_then(|it| it.node_name.clone()));
     names.extend(status.and_then(|it| it.host_ip.clone()));
-    let addresses = status
-        .and_then(|it| it.pod_ips.as_ref())
-        .into_iter()
-        .flatten();
-    names.extend(addresses.map(|it| it.ip.clone()));
+    let of_node = status.and_then(|it| it.host_ips.as_ref());
+    names.extend(of_node.into_iter().flatten().map(|it| it.ip.clone()));
+    names.extend(addresses(pod));
     names.iter().map(|name| normalize_host(name)).collect()
+}
+
+fn addresses(pod: &Pod) -> impl Iterator<Item = String> {
+    let addresses = pod.status.iter().flat_map(|it| it.pod_ips.iter().flatten());
+    addresses.map(|it| it.ip.clone())
 }
 
 #[cfg(test)]
@@ -149,5 +172,28 @@ mod tests {
             "solver",
         ];
         assert_eq!(names(&pod()), expected.map(str::to_owned).into());
+    }
+
+    #[test]
+    fn a_claim_is_identified_by_what_its_client_recorded() {
+        let mut pods = PodHosts::default();
+        pods.by_name
+            .insert("10.0.0.7".to_owned(), ["node-1".to_owned()].into());
+        let in_pod = json!({(HOST): "solver", (ADDRESSES): "10.0.0.7,FD00::7"});
+        for (annotations, description, expected) in [
+            (json!({(HOST): "Desk.example.com"}), "other: run", "desk"),
+            (in_pod, "", "10.0.0.7 fd00::7 node-1 solver"),
+            (json!({(HOST): "localhost.localdomain"}), "", ""),
+            (json!({}), "desk: matlab", "desk"),
+            (json!({}), "desk, process 7", "desk"),
+            (json!({}), "nightly report", ""),
+            (json!({}), "flow run: etl", ""),
+            (json!({}), "desk", ""),
+        ] {
+            let claim =
+                json!({"metadata": {"annotations": annotations}, "spec": {"holder": description}});
+            let names = claim_names(&serde_json::from_value(claim).unwrap(), &pods);
+            assert_eq!(Vec::from_iter(names).join(" "), expected, "{description}");
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
+use super::lines::parse_uses;
 use super::uses::Use;
 use crate::cli::error::CliError;
 use crate::cli::output::table::printable;
@@ -15,10 +16,6 @@ use crate::cli::output::table::printable;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum output size, in bytes.
 const BYTES_MAX: u64 = 4_000_000;
-/// Maximum count on one line.
-const COUNT_MAX: u64 = 1_000_000;
-/// Maximum number of characters of a line to quote in an error.
-const QUOTED_CHARS: usize = 80;
 
 /// Runs the script and returns the uses it prints. Any failure discards the output, since a partial
 /// list would undercount.
@@ -39,7 +36,7 @@ pub(super) async fn run(command: &[OsString]) -> Result<Vec<Use>, CliError> {
     if !status.success() {
         return Err(failed(format!("failed ({status})")));
     }
-    parse_uses(&String::from_utf8_lossy(&printed)).map_err(failed)
+    parse_uses(&String::from_utf8_lossy(&printed)).map_err(|error| failed(error.to_string()))
 }
 
 /// Runs the script and captures its stdout; stderr is inherited. Dropping the future kills the
@@ -62,55 +59,12 @@ async fn output(
     Ok((child.wait().await?, printed))
 }
 
-/// Parses lines of the form `NAME [COUNT]`. The count defaults to 1.
-fn parse_uses(text: &str) -> Result<Vec<Use>, String> {
-    let mut uses = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let mut words = line.split_whitespace();
-        let number = match (words.next(), words.next(), words.next()) {
-            (None, ..) => continue,
-            (Some(_), None, _) => Some(1),
-            (Some(_), Some(number), None) => number.parse().ok(),
-            _ => None,
-        };
-        let Some(number) = number.filter(|it| *it <= COUNT_MAX) else {
-            let quoted: String = line.chars().take(QUOTED_CHARS).collect();
-            return Err(format!(
-                "printed {:?} in line {}; expected a name and an optional count",
-                printable(&quoted),
-                index.saturating_add(1)
-            ));
-        };
-        let name = line.split_whitespace().next().unwrap_or_default();
-        uses.push(Use::new(name, number));
-    }
-    Ok(uses)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn script(text: &str) -> Vec<OsString> {
         ["sh", "-c", text].map(OsString::from).into()
-    }
-
-    #[test]
-    fn lines_are_names_with_numbers() {
-        let uses = parse_uses("\nws-17\r\n  10.0.0.7 12\nws-17 0\n").unwrap();
-        let expected = [("ws-17", 1), ("10.0.0.7", 12), ("ws-17", 0)];
-        assert_eq!(uses, expected.map(|(name, number)| Use::new(name, number)));
-        assert_eq!(parse_uses("").unwrap(), []);
-    }
-
-    #[test]
-    fn what_is_no_use_is_refused_with_its_line() {
-        for invalid in ["a 1\nb two", "a 1\nb 1 2", "a\nb -3", "a\nb 99999999"] {
-            assert!(
-                parse_uses(invalid).unwrap_err().contains("in line 2"),
-                "{invalid}"
-            );
-        }
     }
 
     #[tokio::test]

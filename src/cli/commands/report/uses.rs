@@ -1,12 +1,9 @@
 //! Attributes uses to the holders of a limit, whose slots are already counted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
+use super::host::{is_address, normalize_host};
 use crate::ledger::Units;
-
-/// Maximum host name length on Linux. Longer pod names are truncated.
-const HOST_CHARS: usize = 63;
 
 /// One line of the script's output.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,20 +29,8 @@ pub(super) struct HolderHosts {
     /// Names and addresses under which the holder's uses may appear, normalized by
     /// [`normalize_host`].
     pub(super) names: BTreeSet<String>,
-}
-
-/// Normalizes a name for comparison: lowercased, without its domain, and truncated to the host name
-/// limit. IP addresses are only canonicalized.
-pub(super) fn normalize_host(name: &str) -> String {
-    if let Ok(address) = name.parse::<IpAddr>() {
-        return address.to_string();
-    }
-    let first = name.split('.').next().unwrap_or_default();
-    first
-        .chars()
-        .take(HOST_CHARS)
-        .collect::<String>()
-        .to_lowercase()
+    /// Whether the holder is a process. A pod without names is not running, and so has no uses.
+    pub(super) is_process: bool,
 }
 
 /// Returns the number of uses attributable to holders, capped at each holder's slots.
@@ -83,6 +68,21 @@ pub(super) fn used_by_holders(uses: &[Use], holders: &[HolderHosts]) -> Units {
     found
 }
 
+/// Returns the number of processes that no line matches, and that lack the kind of name by which
+/// the script lists its uses.
+pub(super) fn unidentified(uses: &[Use], holders: &[HolderHosts]) -> usize {
+    let listed: BTreeSet<&String> = uses.iter().map(|it| &it.name).collect();
+    let lists_addresses = listed.iter().any(|it| is_address(it));
+    let is_unidentified = |holder: &&HolderHosts| {
+        let mut names = holder.names.iter();
+        let lacks_address = lists_addresses && !names.clone().any(|it| is_address(it));
+        holder.is_process
+            && (holder.names.is_empty() || lacks_address)
+            && !names.any(|it| listed.contains(it))
+    };
+    holders.iter().filter(is_unidentified).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -91,6 +91,7 @@ mod tests {
         HolderHosts {
             slots,
             names: names.iter().map(|name| normalize_host(name)).collect(),
+            is_process: true,
         }
     }
 
@@ -125,6 +126,21 @@ mod tests {
         assert_eq!(count(&[("10.0.0.1", 9)], &holders), 5);
         // The use under the pod's own name is matched first, although the script prints it last.
         assert_eq!(count(&[("10.0.0.1", 3), ("a", 2)], &holders), 5);
+    }
+
+    #[test]
+    fn a_process_that_cannot_be_recognized_is_reported() {
+        let unscheduled_pod = HolderHosts::default();
+        let holders = [
+            holder(1, &[]),
+            holder(1, &["old"]),
+            holder(1, &["new", "10.0.0.1"]),
+            unscheduled_pod,
+        ];
+        assert_eq!(unidentified(&[Use::new("desk", 1)], &holders), 1);
+        assert_eq!(unidentified(&[Use::new("10.0.0.9", 1)], &holders), 2);
+        let both = [Use::new("10.0.0.9", 1), Use::new("old", 1)];
+        assert_eq!(unidentified(&both, &holders), 1);
     }
 
     #[test]
