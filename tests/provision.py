@@ -60,6 +60,7 @@ TEST_TOOLS = [
     Tool(["promtool"], ["promtool|prometheus"]),
     Tool(["zsh"], ["zsh"]),
     Tool(["fish"], ["fish", "fish-common"]),
+    Tool(["jq"], ["jq"]),
     Tool(["less"], ["less"]),
     Tool(["make"], ["make"]),
     Tool(["ps", "pgrep"], ["procps"]),

@@ -1,0 +1,138 @@
+//! Reads the logs of all controller pods through the API server.
+//!
+//! Only one namespace is searched. Any tenant can create a pod that looks like a controller in its
+//! own namespace, and print history lines there.
+
+use futures::AsyncBufReadExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{ListParams, LogParams};
+use kube::{Api, Client, ResourceExt as _};
+
+use super::reader::{InputError, Reader};
+use crate::cli::api_error;
+use crate::cli::error::{CliError, failed};
+use crate::cli::objects::namespaced_name;
+
+/// The label selector for the controller pods. Their other labels depend on the chart's values.
+const LABELS: &str = "app.kubernetes.io/component=controller";
+/// The name of the controller's container, and its first argument.
+const CONTAINER: &str = "controller";
+/// The namespace of the controller if the chart is installed as documented.
+const DEFAULT_NAMESPACE: &str = "sluice-system";
+/// The alternative to reading logs through the API server.
+const ALTERNATIVE: &str = "pass exported logs as files or on standard input";
+
+/// The reason why a log is missing or incomplete.
+#[derive(Debug, thiserror::Error)]
+enum LogError {
+    #[error("{}", api_error::describe(.0))]
+    Request(#[from] kube::Error),
+    #[error(transparent)]
+    Input(#[from] InputError),
+}
+
+/// Feeds `reader` the current and the previous log of every controller. Returns a note for each
+/// log that could not be read, and fails if none could.
+pub(super) async fn read(
+    client: &Client,
+    namespace: Option<&str>,
+    reader: &mut Reader,
+) -> Result<Vec<String>, CliError> {
+    let (mut notes, mut read_any) = (Vec::new(), false);
+    let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    for pod in controllers(&pods, namespace).await? {
+        let statuses = pod
+            .status
+            .iter()
+            .flat_map(|it| it.container_statuses.iter().flatten());
+        let has_restarted = statuses
+            .filter(|it| it.name == CONTAINER)
+            .any(|it| it.restart_count > 0);
+        for previous in has_restarted.then_some(true).into_iter().chain([false]) {
+            let result = read_log(&pods, &pod.name_any(), previous, reader).await;
+            reader.end_input();
+            let Err(error) = result else {
+                read_any = true;
+                continue;
+            };
+            if matches!(&error, LogError::Request(it) if is_denied(it)) {
+                return Err(denied(namespace));
+            }
+            let which = if previous { "previous log" } else { "log" };
+            let note = format!(
+                "failed to read the {which} of pod {}: {error}",
+                namespaced_name(&pod)
+            );
+            if matches!(error, LogError::Input(InputError::TooMany)) {
+                return Err(CliError::Unfinished(note));
+            }
+            notes.push(note);
+        }
+    }
+    match read_any {
+        true => Ok(notes),
+        false => Err(CliError::Unfinished(format!(
+            "{}; {ALTERNATIVE}",
+            notes.join("\n")
+        ))),
+    }
+}
+
+/// Lists the controller pods, and fails if there is none.
+async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliError> {
+    let mut found = match pods.list(&ListParams::default().labels(LABELS)).await {
+        Ok(found) => found.items,
+        Err(error) if is_denied(&error) => return Err(denied(namespace)),
+        Err(error) => {
+            return Err(failed(
+                format!("failed to list pods in namespace {namespace}"),
+                error,
+            ));
+        }
+    };
+    found.retain(|pod| {
+        let containers = pod.spec.iter().flat_map(|it| &it.containers);
+        let mut arguments = containers.filter_map(|it| it.args.as_ref()?.first());
+        arguments.any(|it| it == CONTAINER)
+    });
+    match found.is_empty() {
+        true => Err(CliError::Missing(format!(
+            "no controller pod found in namespace {namespace}; check --context and --controller-namespace, or {ALTERNATIVE}"
+        ))),
+        false => Ok(found),
+    }
+}
+
+fn is_denied(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 403)
+}
+
+fn denied(namespace: &str) -> CliError {
+    CliError::Missing(format!(
+        "permission denied: cannot read the controller's logs in namespace {namespace}; ask a cluster administrator for `list` on pods and `get` on pods/log there, select another namespace with --controller-namespace, or {ALTERNATIVE}"
+    ))
+}
+
+async fn read_log(
+    pods: &Api<Pod>,
+    name: &str,
+    previous: bool,
+    reader: &mut Reader,
+) -> Result<(), LogError> {
+    let params = LogParams {
+        container: Some(CONTAINER.to_owned()),
+        previous,
+        ..LogParams::default()
+    };
+    let mut stream = std::pin::pin!(pods.log_stream(name, &params).await?);
+    loop {
+        let bytes = stream.fill_buf().await.map_err(InputError::Io)?;
+        let length = bytes.len();
+        if length == 0 {
+            return Ok(());
+        }
+        reader.feed(bytes)?;
+        stream.consume_unpin(length);
+    }
+}

@@ -1,0 +1,220 @@
+//! One history line as a typed record, and its conversion from the fields of either log format.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde::de::{Deserializer, Error, Visitor};
+
+use crate::ledger::{LimitKey, LimitKind, Micros};
+
+/// The log target of history lines.
+pub(super) const TARGET: &str = "sluice::history";
+
+/// One history line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Record {
+    pub(super) at: Micros,
+    /// The leadership term and the line's number in it. A line without them proves nothing about
+    /// the time around it.
+    pub(super) position: Option<(String, u64)>,
+    pub(super) event: Event,
+}
+
+/// The subject of a line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Event {
+    Lease(LimitKey, Box<Transition>),
+    /// The limit was deleted together with its leases.
+    Deleted(LimitKey),
+    /// The leader was running. Includes the events of newer versions.
+    Other,
+}
+
+/// A change of one lease.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Transition {
+    pub(super) change: Change,
+    pub(super) lease: Lease,
+    pub(super) capacity: Option<u64>,
+    /// The leased slots of the limit after the change.
+    pub(super) in_use: Option<u64>,
+}
+
+/// The kind of a [`Transition`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Change {
+    Granted,
+    Adopted,
+    Released { cause: Option<String> },
+}
+
+/// A lease as a line describes it. All strings are untrusted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Lease {
+    /// `KIND NAMESPACE/NAME`.
+    pub(super) holder: String,
+    pub(super) uid: String,
+    pub(super) token: u64,
+    pub(super) slots: u64,
+    pub(super) mode: Option<String>,
+    pub(super) slot_names: Option<String>,
+    pub(super) user: Option<String>,
+    pub(super) description: Option<String>,
+    pub(super) granted_at: Micros,
+    pub(super) waited_seconds: Option<u64>,
+}
+
+/// The fields of a line. Deserialization rejects a repeated field and ignores unknown ones.
+#[derive(Default, Deserialize)]
+#[serde(default, bound(deserialize = "'de: 'a"))]
+pub(super) struct Fields<'a> {
+    event: Scalar<'a>,
+    at: Scalar<'a>,
+    kind: Scalar<'a>,
+    limit: Scalar<'a>,
+    holder: Scalar<'a>,
+    uid: Scalar<'a>,
+    user: Scalar<'a>,
+    description: Scalar<'a>,
+    slots: Scalar<'a>,
+    mode: Scalar<'a>,
+    slot_names: Scalar<'a>,
+    token: Scalar<'a>,
+    granted_at: Scalar<'a>,
+    waited_seconds: Scalar<'a>,
+    cause: Scalar<'a>,
+    capacity: Scalar<'a>,
+    in_use: Scalar<'a>,
+    leader: Scalar<'a>,
+    sequence: Scalar<'a>,
+}
+
+impl Fields<'_> {
+    /// Returns the record, or `None` if a required field is missing or invalid. `timestamp` is the
+    /// time of the log line, used if the fields have none.
+    pub(super) fn record(&self, timestamp: &Scalar<'_>) -> Option<Record> {
+        let change = match self.event.text()? {
+            "granted" => Some(Change::Granted),
+            "adopted" => Some(Change::Adopted),
+            "released" => Some(Change::Released {
+                cause: self.cause.owned(),
+            }),
+            _ => None,
+        };
+        let event = match change {
+            Some(change) => Event::Lease(self.limit()?, Box::new(self.transition(change)?)),
+            None if self.event.text() == Some("deleted") => Event::Deleted(self.limit()?),
+            None => Event::Other,
+        };
+        Some(Record {
+            at: self.at.time().or_else(|| timestamp.time())?,
+            position: self.leader.owned().zip(self.sequence.number()),
+            event,
+        })
+    }
+
+    fn limit(&self) -> Option<LimitKey> {
+        let kind = match self.kind.text() {
+            None | Some("limit") => LimitKind::Limit,
+            Some("lock") => LimitKind::Lock,
+            Some(_) => return None,
+        };
+        let (namespace, key) = self.limit.text()?.split_once('/')?;
+        let name = key.replace(':', "--");
+        Some(LimitKey::new(kind, namespace.into(), name.into()))
+    }
+
+    fn transition(&self, change: Change) -> Option<Transition> {
+        Some(Transition {
+            change,
+            lease: Lease {
+                holder: self.holder.owned()?,
+                uid: self.uid.owned()?,
+                token: self.token.number()?,
+                slots: self.slots.number()?,
+                mode: self.mode.owned(),
+                slot_names: self.slot_names.owned(),
+                user: self.user.owned(),
+                description: self.description.owned(),
+                granted_at: self.granted_at.time()?,
+                waited_seconds: self.waited_seconds.number(),
+            },
+            capacity: self.capacity.number(),
+            in_use: self.in_use.number(),
+        })
+    }
+}
+
+/// The value of a field. Log systems turn integers into strings or floats, so all three are
+/// accepted as numbers.
+#[derive(Default)]
+pub(super) enum Scalar<'a> {
+    #[default]
+    Absent,
+    Text(Cow<'a, str>),
+    Number(u64),
+}
+
+impl Scalar<'_> {
+    pub(super) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) if !text.is_empty() => Some(text),
+            _ => None,
+        }
+    }
+
+    fn owned(&self) -> Option<String> {
+        self.text().map(str::to_owned)
+    }
+
+    fn number(&self) -> Option<u64> {
+        match self {
+            Self::Number(number) => Some(*number),
+            _ => self.text()?.parse().ok(),
+        }
+    }
+
+    fn time(&self) -> Option<Micros> {
+        let time: Timestamp = self.text()?.parse().ok()?;
+        u64::try_from(time.as_microsecond()).ok().map(Micros)
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for Scalar<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ScalarVisitor)
+    }
+}
+
+struct ScalarVisitor;
+
+impl<'de> Visitor<'de> for ScalarVisitor {
+    type Value = Scalar<'de>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string or a number")
+    }
+
+    fn visit_borrowed_str<E: Error>(self, text: &'de str) -> Result<Self::Value, E> {
+        Ok(Scalar::Text(text.into()))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(Scalar::Text(text.to_owned().into()))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<Self::Value, E> {
+        Ok(Scalar::Number(number))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<Self::Value, E> {
+        // `Display` prints an integral float without a fraction or an exponent.
+        Ok(Scalar::Text(number.to_string().into()))
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+        Ok(Scalar::Absent)
+    }
+}

@@ -1,0 +1,188 @@
+//! Renders a [`View`] as text: the leases, what the input does and does not show, and the summary.
+
+use jiff::tz::TimeZone;
+
+use super::log::SECOND;
+use super::moment::timestamp;
+use super::view::{GapView, Row, Summary, View};
+use crate::cli::output::format::{self, Time};
+use crate::cli::output::table::{Cell, Table, printable};
+use crate::ledger::Micros;
+
+/// Maximum number of gaps, and of limits with unknown holders, that are listed.
+const LISTED_MAX: usize = 5;
+
+/// Returns the text for a terminal, with times in `zone`.
+pub(super) fn render(view: &View<'_>, zone: &TimeZone) -> String {
+    let mut statements = coverage(view, zone);
+    statements.extend(completeness(view, zone));
+    let statements: String = statements.iter().map(|it| printable(it) + "\n").collect();
+    let leases = (!view.items.is_empty()).then(|| leases(view, zone));
+    let summary = (!view.limits.is_empty()).then(|| summary(view));
+    let parts = [leases, Some(statements), summary];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a time with its date and zone.
+pub(super) fn full_time(time: Time, zone: &TimeZone) -> String {
+    let local = timestamp(time.0).to_zoned(zone.clone());
+    local.strftime("%F %T %Z").to_string()
+}
+
+fn duration(seconds: Option<u64>) -> String {
+    let age = |it: u64| format::age(Micros(it.saturating_mul(SECOND)), Micros(0));
+    seconds.map_or_else(|| "-".to_owned(), age)
+}
+
+fn leases(view: &View<'_>, zone: &TimeZone) -> String {
+    let local = |time: Time| zone.to_datetime(timestamp(time.0));
+    let any = |test: &dyn Fn(&Row<'_>) -> bool| view.items.iter().any(test);
+    let day = local(view.at.unwrap_or(view.coverage.until)).date();
+    let has_dates =
+        any(&|row| local(row.from).date() != day || local(row.held_until).date() != day);
+    let time = |time: Time| match has_dates {
+        true => format!("{} {:.0}", local(time).date(), local(time).time()),
+        false => format!("{:.0}", local(time).time()),
+    };
+    // Most histories need few of the optional columns, and can have many rows.
+    let columns: [(&str, bool, &dyn Fn(&Row<'_>) -> String); 11] = [
+        ("LIMIT", view.limits.len() > 1, &|row| row.limit.to_string()),
+        (
+            "NAMESPACE",
+            any(&|row| row.namespace != row.limit.0.namespace.as_str()),
+            &|row| row.namespace.to_owned(),
+        ),
+        ("HOLDER", true, &|row| format!("{}/{}", row.kind, row.name)),
+        ("SLOTS", true, &|row| {
+            row.mode
+                .map_or_else(|| row.slots.to_string(), str::to_owned)
+        }),
+        ("NAMES", any(&|row| !row.slot_names.is_empty()), &|row| {
+            row.slot_names.join(",")
+        }),
+        ("WAITED", true, &|row| duration(row.waited_seconds)),
+        ("FROM", true, &|row| time(row.from)),
+        ("UNTIL", true, &|row| {
+            let open = || format!("after {}", time(row.held_until));
+            row.until.map_or_else(open, time)
+        }),
+        (
+            "CAUSE",
+            any(&|row| row.cause.is_some_and(|it| it != "confirmed")),
+            &|row| row.cause.unwrap_or_default().to_owned(),
+        ),
+        ("USER", any(&|row| row.user.is_some()), &|row| {
+            row.user.unwrap_or_default().to_owned()
+        }),
+        (
+            "DESCRIPTION",
+            any(&|row| row.description.is_some()),
+            &|row| row.description.unwrap_or_default().to_owned(),
+        ),
+    ];
+    let columns = columns.iter().filter(|it| it.1);
+    let heading: Vec<&str> = columns.clone().map(|it| it.0).collect();
+    let mut table = Table::new(&heading.join(" "));
+    for row in &view.items {
+        table.row(columns.clone().map(|(_, _, cell)| Cell::from(cell(row))));
+    }
+    table.render()
+}
+
+/// Describes the period of the input and its gaps.
+fn coverage(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
+    let period = |from, until| format!("{} to {}", full_time(from, zone), full_time(until, zone));
+    let gaps = &view.coverage.gaps;
+    let mut lines = vec![format!(
+        "The input covers {}{}",
+        period(view.coverage.from, view.coverage.until),
+        if gaps.is_empty() { "." } else { ", except:" }
+    )];
+    let describe = |gap: &GapView| {
+        let cause = match gap.missing_lines {
+            Some(count) => format!("{} missing", format::counted(count, "line")),
+            None => "no leader's log".to_owned(),
+        };
+        format!("  {} ({cause})", period(gap.from, gap.until))
+    };
+    // Start near `--at`, so that a gap that contains it is listed.
+    let first = gaps.partition_point(|gap| view.at.is_some_and(|at| gap.until < at));
+    let first = first.min(gaps.len().saturating_sub(LISTED_MAX));
+    lines.extend(gaps.iter().skip(first).take(LISTED_MAX).map(describe));
+    if gaps.len() > LISTED_MAX {
+        let more = format::counted(gaps.len() - LISTED_MAX, "more gap");
+        lines.push(format!("  and {more}; -o json lists all"));
+    }
+    lines
+}
+
+/// States whether the listed leases are all that were held.
+fn completeness(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
+    if view.limits.is_empty() {
+        return vec![
+            "It has no line about the selected limit or lock. A holder from before that period may have held it throughout; `sluice holders` lists the current ones.".to_owned(),
+        ];
+    }
+    let names = |test: &dyn Fn(&Summary<'_>) -> bool| {
+        let matching = view.limits.iter().filter(|it| test(it));
+        let names = matching.clone().map(|it| it.limit.to_string());
+        let names = names.take(LISTED_MAX).collect::<Vec<_>>().join(", ");
+        match matching.count() {
+            0 => None,
+            count if count <= LISTED_MAX => Some(names),
+            count => Some(format!("{names} and {} more", count - LISTED_MAX)),
+        }
+    };
+    let unattributed = names(&|it| it.unattributed.is_some_and(|slots| slots > 0));
+    let missing = "granted before the input starts or in a gap";
+    let mut lines = Vec::new();
+    if view.items.is_empty() {
+        lines.push("No lease in the input matches.".to_owned());
+    }
+    let Some(at) = view.at else {
+        lines.extend(unattributed.map(|it| format!("Holders may be missing for {it}: {missing}.")));
+        return lines;
+    };
+    let time = full_time(at, zone);
+    let complete = names(&|it| it.in_use > Some(0) && it.unattributed == Some(0));
+    lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
+    let idle = names(&|it| it.in_use == Some(0));
+    lines.extend(idle.map(|it| format!("At {time}, nobody held {it}.")));
+    lines.extend(unattributed.map(|it| {
+        format!("At {time}, {it} had holders that the input does not identify: {missing}.")
+    }));
+    lines.extend(
+        names(&|it| it.in_use.is_none()).map(|it| {
+            format!("At {time}, the use of {it} is unknown, and holders may be missing.")
+        }),
+    );
+    if view.items.iter().any(|row| row.held_until < at) {
+        lines.push("A holder without a release line may have finished earlier.".to_owned());
+    }
+    lines
+}
+
+fn summary(view: &View<'_>) -> String {
+    let mut table =
+        Table::new("LIMIT IN-USE PEAK AT-CAPACITY COVERED GRANTS MEDIAN-WAIT LONGEST-WAIT");
+    let number = |it: Option<u64>| it.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+    for limit in &view.limits {
+        let peak = match limit.peak.zip(limit.capacity) {
+            Some((peak, capacity)) => format!("{peak} of {capacity}"),
+            None => number(limit.peak),
+        };
+        let cells = [
+            limit.limit.to_string(),
+            number(limit.in_use),
+            peak,
+            duration(limit.peak.map(|_| limit.at_capacity_seconds)),
+            duration(Some(limit.covered_seconds)),
+            limit.grants.to_string(),
+            duration(limit.median_wait_seconds),
+            duration(limit.longest_wait_seconds),
+        ];
+        table.row(cells.map(Cell::from));
+    }
+    table.keep_if(view.at.is_some(), "IN-USE");
+    table.render()
+}

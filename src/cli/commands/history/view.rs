@@ -1,0 +1,237 @@
+//! Applies `--at`, `--since` and `--holder` to a history. The types are the JSON output.
+
+use serde::Serialize;
+
+use super::log::{End, History, Interval, LimitHistory, SECOND};
+use crate::cli::output::format::Time;
+use crate::ledger::{LimitKey, LimitKind, Micros};
+
+/// The period that the user selected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Period {
+    All,
+    At(Micros),
+    Since(Micros),
+}
+
+/// The result of the command.
+#[derive(Serialize, Debug)]
+pub(super) struct View<'a> {
+    pub(super) at: Option<Time>,
+    pub(super) since: Option<Time>,
+    pub(super) items: Vec<Row<'a>>,
+    pub(super) coverage: CoverageView,
+    pub(super) limits: Vec<Summary<'a>>,
+    pub(super) notes: Vec<String>,
+}
+
+/// The name of a limit or lock, with its namespace.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LimitName<'a>(pub(super) &'a LimitKey);
+
+/// One lease.
+#[derive(Serialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Row<'a> {
+    pub(super) limit: LimitName<'a>,
+    pub(super) kind: &'a str,
+    pub(super) namespace: &'a str,
+    pub(super) name: &'a str,
+    uid: &'a str,
+    pub(super) user: Option<&'a str>,
+    pub(super) description: Option<&'a str>,
+    pub(super) slots: u64,
+    pub(super) mode: Option<&'a str>,
+    pub(super) slot_names: Vec<&'a str>,
+    token: u64,
+    pub(super) waited_seconds: Option<u64>,
+    pub(super) from: Time,
+    /// The time of the release, if the input has it.
+    pub(super) until: Option<Time>,
+    /// The last time until which the lease was certainly held.
+    pub(super) held_until: Time,
+    pub(super) cause: Option<&'a str>,
+}
+
+/// The period of the input, and its gaps in the selected period.
+#[derive(Serialize, Debug)]
+pub(super) struct CoverageView {
+    pub(super) from: Time,
+    pub(super) until: Time,
+    pub(super) gaps: Vec<GapView>,
+}
+
+/// A period in which grants and releases may be missing.
+#[derive(Serialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct GapView {
+    pub(super) from: Time,
+    pub(super) until: Time,
+    pub(super) missing_lines: Option<u64>,
+}
+
+/// Statistics of one limit over all of its holders. `None` means unknown.
+#[derive(Serialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Summary<'a> {
+    pub(super) limit: LimitName<'a>,
+    /// The slots in use at `--at`, or else at the last time for which the use is known.
+    pub(super) in_use: Option<u64>,
+    /// The part of `in_use` that no lease in the input certainly held.
+    pub(super) unattributed: Option<u64>,
+    pub(super) capacity: Option<u64>,
+    pub(super) peak: Option<u64>,
+    pub(super) at_capacity_seconds: u64,
+    /// The time for which the use is known.
+    pub(super) covered_seconds: u64,
+    pub(super) grants: usize,
+    pub(super) median_wait_seconds: Option<u64>,
+    pub(super) longest_wait_seconds: Option<u64>,
+}
+
+impl<'a> View<'a> {
+    /// Selects the leases of `period` whose holder, user or description contains `holder`.
+    pub(super) fn new(history: &'a History, period: Period, holder: Option<&str>) -> Self {
+        let (at, since) = match period {
+            Period::All => (None, None),
+            Period::At(at) => (Some(at), None),
+            Period::Since(since) => (None, Some(since)),
+        };
+        let start = since.unwrap_or(Micros(0));
+        let holder = holder.map(str::to_lowercase);
+        let (mut items, mut limits) = (Vec::new(), Vec::new());
+        for limit in &history.limits {
+            let summary = summarize(limit, start, at);
+            let is_selected = |it: &&Interval| match at {
+                // A lease without a release line is ruled out if others account for all slots.
+                Some(at) if summary.unattributed == Some(0) => it.was_held_at(at),
+                Some(at) => it.from <= at && it.may_outlast(at),
+                None => it.may_outlast(start),
+            };
+            let rows = limit.intervals.iter().filter(is_selected);
+            let rows = rows.map(|it| Row::new(&limit.key, it));
+            items.extend(rows.filter(|row| holder.as_ref().is_none_or(|it| row.matches(it))));
+            limits.push(summary);
+        }
+        items.sort_by_key(|row| row.from);
+        let gaps = history.coverage.gaps.iter().filter(|it| it.until >= start);
+        let gaps = gaps.map(|it| GapView {
+            from: Time(it.from),
+            until: Time(it.until),
+            missing_lines: it.missing_lines,
+        });
+        Self {
+            at: at.map(Time),
+            since: since.map(Time),
+            items,
+            coverage: CoverageView {
+                from: Time(history.coverage.from),
+                until: Time(history.coverage.until),
+                gaps: gaps.collect(),
+            },
+            limits,
+            notes: Vec::new(),
+        }
+    }
+}
+
+impl<'a> Row<'a> {
+    fn new(limit: &'a LimitKey, interval: &'a Interval) -> Self {
+        let lease = &interval.lease;
+        let (kind, holder) = lease.holder.split_once(' ').unwrap_or(("", &lease.holder));
+        let (namespace, name) = holder.split_once('/').unwrap_or(("", holder));
+        let (until, held_until, cause) = match &interval.end {
+            End::Released { at, cause } => (Some(Time(*at)), *at, cause.as_deref()),
+            End::Open { held_at, .. } => (None, *held_at, None),
+        };
+        Self {
+            limit: LimitName(limit),
+            kind,
+            namespace,
+            name,
+            uid: &lease.uid,
+            user: lease.user.as_deref(),
+            description: lease.description.as_deref(),
+            slots: lease.slots,
+            mode: lease.mode.as_deref(),
+            slot_names: lease
+                .slot_names
+                .iter()
+                .flat_map(|it| it.split(','))
+                .collect(),
+            token: lease.token,
+            waited_seconds: lease.waited_seconds,
+            from: Time(interval.from),
+            until,
+            held_until: Time(held_until),
+            cause,
+        }
+    }
+
+    /// `pattern` must be in lower case.
+    fn matches(&self, pattern: &str) -> bool {
+        let names = [self.kind, self.namespace].map(|it| format!("{it}/{}", self.name));
+        let names = names.iter().map(String::as_str);
+        let mut texts = names.chain(self.user).chain(self.description);
+        self.uid == pattern || texts.any(|it| it.to_lowercase().contains(pattern))
+    }
+}
+
+fn summarize(limit: &LimitHistory, start: Micros, at: Option<Micros>) -> Summary<'_> {
+    let last = limit.usage.0.last();
+    let time = at.or(last.map(|step| step.until));
+    let held = limit.intervals.iter();
+    let held = held.filter(|it| time.is_some_and(|time| it.was_held_at(time)));
+    let attributed = held.map(|it| it.lease.slots).fold(0, u64::saturating_add);
+    // A lease exists before its gate opens, and only then do the lines count it.
+    let in_use = time.and_then(|time| limit.usage.at(time));
+    let in_use = in_use.map(|it| it.max(attributed));
+
+    let (mut peak, mut covered, mut at_capacity) = (None, 0, 0);
+    for step in limit.usage.0.iter().filter(|step| step.until >= start) {
+        let length = step.until.0 - step.from.max(start).0;
+        peak = peak.max(Some(step.in_use));
+        covered += length;
+        if step.capacity.is_some_and(|it| step.in_use >= it.max(1)) {
+            at_capacity += length;
+        }
+    }
+
+    let granted = limit.intervals.iter().filter(|it| it.from >= start);
+    let waits = granted.clone().filter_map(|it| it.lease.waited_seconds);
+    let mut waits: Vec<u64> = waits.collect();
+    waits.sort_unstable();
+    let middle = |index: usize| waits.get(index / 2).copied();
+    let median = middle(waits.len().saturating_sub(1)).zip(middle(waits.len()));
+    Summary {
+        limit: LimitName(&limit.key),
+        in_use,
+        unattributed: in_use.map(|it| it.saturating_sub(attributed)),
+        capacity: last
+            .and_then(|step| step.capacity)
+            .filter(|_| limit.key.kind == LimitKind::Limit),
+        peak,
+        at_capacity_seconds: at_capacity / SECOND,
+        covered_seconds: covered / SECOND,
+        grants: granted.count(),
+        median_wait_seconds: median.map(|(low, high)| low.midpoint(high)),
+        longest_wait_seconds: waits.last().copied(),
+    }
+}
+
+impl std::fmt::Display for LimitName<'_> {
+    /// Writes the name in the syntax of KEY: `team/build:worker-1` or `lock/team/deploy`.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.0.kind == LimitKind::Lock {
+            f.write_str("lock/")?;
+        }
+        let key = self.0.name.as_str().replace("--", ":");
+        write!(f, "{}/{key}", self.0.namespace)
+    }
+}
+
+impl Serialize for LimitName<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}

@@ -1,0 +1,215 @@
+//! Tests `sluice history` and docs/history.md with the logs of a real controller.
+//!
+//! The test nodes have no kubelet, so a mock API server serves those logs.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use jiff::{Timestamp, ToSpan as _};
+use serde_json::{Value, json};
+
+use super::column;
+use crate::support::tools::{ended, tool, words};
+use crate::support::{SLUICE, Shell, World, commands, text_of};
+
+const PAGE: &str = "docs/history.md";
+
+/// Starts an API server with the controller pods `a`, whose container has restarted, and `b`, whose
+/// kubelet is unreachable. Returns its kubeconfig.
+fn serve(folder: &Path, previous: String, current: String) -> PathBuf {
+    let pod = |name: &str, restarts: u32| {
+        let status = json!({
+            "name": "controller", "restartCount": restarts, "ready": true, "image": "", "imageID": "",
+        });
+        json!({
+            "metadata": {"name": name, "namespace": "sluice-system"},
+            "spec": {"containers": [{"name": "controller", "args": ["controller"]}]},
+            "status": {"containerStatuses": [status]},
+        })
+    };
+    let pods = json!({"metadata": {}, "items": [pod("a", 1), pod("b", 0)]}).to_string();
+    let failure = json!({"status": "Failure", "code": 500, "message": "no route"}).to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: String = head.take_while(|it| !it.is_empty()).collect();
+            let (code, body) = if head.contains("/namespaces/sluice-system/pods?") {
+                (200, &pods)
+            } else if !head.contains("/pods/a/log") {
+                (500, &failure)
+            } else if head.contains("previous=true") {
+                (200, &previous)
+            } else {
+                (200, &current)
+            };
+            let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
+            let _ = write!(stream, "HTTP/1.1 {code} X\r\n{headers}\r\n\r\n{body}");
+        }
+    });
+    let config = json!({
+        "current-context": "mock",
+        "clusters": [{"name": "mock", "cluster": {"server": server}}],
+        "contexts": [{"name": "mock", "context": {"cluster": "mock"}}],
+    });
+    let path = folder.join("kubeconfig");
+    std::fs::write(&path, config.to_string()).unwrap();
+    path
+}
+
+/// Runs `sluice history` with empty standard input.
+fn history(kubeconfig: &Path, line: &str) -> (Option<i32>, String, String) {
+    let mut command = Command::new(&*SLUICE);
+    command.arg("history").args(words(line));
+    ended(command.env("KUBECONFIG", kubeconfig))
+}
+
+/// Waits until the current controller has logged `count` leases or releases, and returns its log.
+async fn log_with(world: &World, count: usize) -> String {
+    let read = || std::fs::read_to_string(world.controllers().last().unwrap().log()).unwrap();
+    let has_all = async || read().matches("granted_at").count() >= count;
+    world.eventually("the history lines", has_all).await;
+    read()
+}
+
+#[tokio::test]
+async fn a_lease_is_followed_across_a_crash_of_the_controller() {
+    let world = World::with_limit("cli-history", "db", 1).await;
+    world.holder("first", "db").await;
+    world.pod("second").slots("db").create().await;
+    world.waiting("db", 1).await;
+    let previous = log_with(&world, 1).await;
+    world.restart_controller().await;
+    world.end("first").await;
+    world.running("second").await;
+    let current = log_with(&world, 2).await;
+
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("current.log");
+    std::fs::write(&file, &current).unwrap();
+    let (code, output, notes) = history(&serve(folder.path(), previous, current), "db -o json");
+    assert_eq!(code, Some(0), "{notes}");
+    let result: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(column(&result, "name"), ["first", "second"]);
+    assert_eq!(column(&result, "cause"), ["confirmed", "null"]);
+    assert_eq!(result["limits"][0]["peak"], 1);
+    assert_eq!(
+        result["coverage"]["gaps"].as_array().unwrap().len(),
+        1,
+        "{output}"
+    );
+    assert!(
+        result["notes"]
+            .to_string()
+            .contains("log of pod sluice-system/b"),
+        "{output}"
+    );
+
+    // Files need no kubeconfig, and a release line describes the whole lease.
+    let none = Path::new("/no/kubeconfig");
+    let (_, table, _) = history(none, &file.display().to_string());
+    assert!(
+        table.contains("pod/first") && table.contains("pod/second"),
+        "{table}"
+    );
+    let (_, table, _) = history(none, &format!("db {} --at 1h", file.display()));
+    assert!(
+        table.contains("is unknown") && !table.contains("nobody"),
+        "{table}"
+    );
+
+    let admin = world.plane().kubeconfig();
+    let user = world.plane().kubeconfig_as("nobody", &[]).unwrap();
+    for (kubeconfig, line, code, message) in [
+        (
+            &*user,
+            "db",
+            1,
+            "permission denied: cannot read the controller's logs",
+        ),
+        (
+            &*admin,
+            "--controller-namespace default",
+            1,
+            "no controller pod found",
+        ),
+        (none, "db README.txt", 1, "failed to read README.txt"),
+        (none, "db -", 1, "no history found in 0 lines"),
+        (none, "db --at noon", 2, "such as 03:00"),
+        (none, "db --at 1h --since 2h", 2, "cannot be used with"),
+    ] {
+        let (actual, _, error) = history(kubeconfig, line);
+        assert!(
+            actual == Some(code) && error.contains(message),
+            "{line}: {error}"
+        );
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn examples_work_as_documented() {
+    let world = World::plan("cli-history-page")
+        .flag("--log-format=json")
+        .begin()
+        .await;
+    world.limit("warehouse", 2).await;
+    world.holder("finance-export", "warehouse=2").await;
+    let second: Timestamp = format!("{:.0}", Timestamp::now() + 2.seconds())
+        .parse()
+        .unwrap();
+    let has_passed = async || Timestamp::now() > second + 2.seconds();
+    world
+        .eventually("the lease to span a whole second", has_passed)
+        .await;
+    world.end("finance-export").await;
+    world.sluice("create lock/deploy");
+    let namespace = world.namespace();
+    world.sluice(&format!("lock deploy -n {namespace} --holder demo -- true"));
+    let log = log_with(&world, 4).await;
+
+    let page = text_of(PAGE);
+    let lines = log
+        .lines()
+        .filter_map(|it| serde_json::from_str::<Value>(it).ok());
+    for line in lines.filter(|it| it["target"] == "sluice::history") {
+        for field in line["fields"].as_object().unwrap().keys() {
+            assert!(
+                page.contains(&format!("`{field}`")),
+                "{field} is not documented"
+            );
+        }
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("source"), &log).unwrap();
+    let kubeconfig = serve(folder.path(), String::new(), log);
+    let shell = Shell::open(world.plane(), namespace).await;
+    shell.install("kubectl", "cat source");
+    let setup = format!(
+        "cd {}; export TZ=UTC KUBECONFIG={} PATH=$PATH:{}",
+        folder.path().display(),
+        kubeconfig.display(),
+        tool("jq", "jq").parent().unwrap().display()
+    );
+    let query = page.split("```sh\njq ").nth(1).unwrap();
+    let query = format!("jq {}", query.split("```").next().unwrap());
+    for line in commands(PAGE).into_iter().chain([query]) {
+        let line = line
+            .replace("--at 03:00", &second.strftime("--at %T").to_string())
+            .replace("2026-12-26T02:00:00", &second.strftime("%FT%T").to_string());
+        let output = shell.run(&format!("{setup}; {line}")).await;
+        assert!(
+            line.ends_with("> controller.log") || output.contains("finance-export"),
+            "{line}: {output}"
+        );
+        assert!(
+            !line.contains("--at") || output.contains("are known"),
+            "{output}"
+        );
+    }
+    world.finish().await;
+}
