@@ -34,6 +34,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .metadata.annotations.sluice\.dev/outside
+      name: Outside
+      type: string
     - jsonPath: .spec.slotNames
       name: Names
       priority: 1

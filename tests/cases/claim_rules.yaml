@@ -94,6 +94,12 @@
 - {story: a renewal that is sent again with another time, rule: claim-renews-forward, verdict: refused,
    steps: [{spec: {renew: {seq: 2, time: "2026-11-21T10:00:00.000000Z"}}},
            {spec: {renew: {seq: 2, time: "2026-11-21T10:00:01.000000Z"}}}]}
+- {story: a hold that is extended, rule: claim-renews-forward, verdict: accepted,
+   steps: [{spec: {renew: {seq: 1, until: "2026-11-21T10:00:00Z"}}}, {spec: {renew: {seq: 2, until: "2026-11-21T11:00:00Z"}}}]}
+- {story: another end without a renewal, rule: claim-renews-forward, verdict: refused,
+   steps: [{spec: {renew: {seq: 1, until: "2026-11-21T10:00:00Z"}}}, {spec: {renew: {seq: 1, until: "2026-11-21T11:00:00Z"}}}]}
+- {story: an end removed without a renewal, rule: claim-renews-forward, verdict: refused,
+   steps: [{spec: {renew: {seq: 1, until: "2026-11-21T10:00:00Z"}}}, {spec: {renew: {until: null}}}]}
 - {story: the last number, rule: claim-renews-forward, spec: {slots: [{limit: gpu}], renew: {seq: 4503599627370495}},
    steps: [{spec: {renew: {seq: 4503599627370496}}}], verdict: accepted}
 - {story: a renewal while it holds, rule: claim-renews-forward, verdict: accepted,

@@ -12,6 +12,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use kube::{CustomResource, CustomResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,10 @@ pub use crate::spec::MIN_LEASE_DURATION_SECONDS;
 
 /// The default `leaseDurationSeconds`, used if neither the claim nor its limits set one.
 pub const DEFAULT_LEASE_DURATION_SECONDS: i32 = 60;
+/// The maximum lease duration of a claim with `renew.until`, in seconds: 24 hours.
+pub const MAX_HOLD_SECONDS: i32 = 86_400;
+/// The `status.reason` of a granted claim whose `renew.until` the controller enforces.
+pub const HOLD_REASON: &str = "Hold";
 /// The maximum wait or hold time of a claim, in seconds: one year.
 pub const MAX_CLAIM_SECONDS: i32 = 31_536_000;
 /// The maximum priority of a claim, as for a user-defined PriorityClass. The minimum is its
@@ -47,9 +52,9 @@ pub const MAX_COPIES: i32 = 10_000;
 pub const MAX_SEQ: i64 = 1 << 52;
 /// The maximum increase of `renew.seq` in one renewal.
 pub const MAX_SEQ_STEP: i64 = 1_000;
-/// The maximum length of `renew.time`.
+/// The maximum length of `renew.time` and `renew.until`.
 pub const MAX_TIME_LENGTH: usize = 35;
-/// Pattern of `renew.time`.
+/// Pattern of `renew.time` and `renew.until`.
 pub const TIME_PATTERN: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$";
 /// Pattern of `onlyLatest`.
 pub const ONLY_LATEST_PATTERN: &str = r"^[a-z0-9]+([-.][a-z0-9]+)*$";
@@ -78,6 +83,8 @@ pub const MAX_MESSAGE_LENGTH: usize = 1024;
     printcolumn(name = "User", type_ = "string", json_path = ".spec.user", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    // A string, because a column of type date displays a future time as invalid.
+    printcolumn(name = "Until", type_ = "string", json_path = ".spec.renew.until"),
     // Displays the first grant that has names.
     printcolumn(name = "Names", type_ = "string", json_path = ".status.grants[*].slotNames", priority = 1),
     validation = &rules::CLAIM_STAYS,
@@ -182,6 +189,21 @@ impl SlotClaimSpec {
         };
         u32::try_from(copies).unwrap_or(1).max(1)
     }
+
+    /// Returns whether the claim is a hold: `renew.until` is set and applies to it.
+    pub fn is_hold(&self) -> bool {
+        self.renew.until.is_some()
+            && self.pod_ref.is_none()
+            && !self.reusable
+            && self.kind == ClaimKind::Concurrency
+    }
+
+    /// Returns the end time of a hold, or `None` if the claim is not a hold or `renew.until` is not
+    /// a valid timestamp.
+    pub fn hold_until(&self) -> Option<Timestamp> {
+        let until = self.renew.until.as_deref().filter(|_| self.is_hold())?;
+        until.parse().ok()
+    }
 }
 
 /// A request for slots of one limit.
@@ -263,6 +285,14 @@ pub struct Renewal {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = MAX_TIME_LENGTH), extend("pattern" = TIME_PATTERN))]
     pub time: Option<String>,
+    /// Time on the API server's clock at which the holder gives up its slots, such as
+    /// `2026-01-31T18:00:00Z`. It only shortens the lease. If it is set, limits without
+    /// `leaseDurationSeconds` allow a lease of 24 hours instead of 1 hour. Ignored with `podRef`,
+    /// `reusable` and `kind: RateLimit`.
+    // A plain string, for the same reason as `time`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = MAX_TIME_LENGTH), extend("pattern" = TIME_PATTERN))]
+    pub until: Option<String>,
 }
 
 /// Current state of a `SlotClaim`. Written by the controller.
@@ -325,6 +355,14 @@ pub struct SlotClaimStatus {
     /// Time at which the grant would expire if it were never renewed. Informational only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
+}
+
+impl SlotClaimStatus {
+    /// Returns whether the claim is granted as a hold. An older controller grants a claim with
+    /// `renew.until` as an ordinary claim, and does not end it on time.
+    pub fn is_hold(&self) -> bool {
+        self.phase == ClaimPhase::Granted && self.reason == HOLD_REASON
+    }
 }
 
 /// The queue position in the status of a `SlotClaim`.

@@ -59,6 +59,8 @@ pub const DEFAULT_RESERVE_AFTER_SECONDS: i32 = 60;
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].status"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    // The last report of `sluice report`, with its time, so that a stale report is recognizable.
+    printcolumn(name = "Outside", type_ = "string", json_path = ".metadata.annotations.sluice\\.dev/outside"),
     printcolumn(name = "Names", type_ = "string", json_path = ".spec.slotNames", priority = 1),
     printcolumn(name = "Paused-Names", type_ = "string", json_path = ".spec.pausedNames", priority = 1),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type==\"Ready\")].reason", priority = 1),

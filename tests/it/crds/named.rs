@@ -59,11 +59,18 @@ async fn wide_output_displays_names_paused_names_and_reasons() {
         .await
         .unwrap();
 
+    let report = json!({"sluice.dev/outside": "98 2026-11-21T10:00:00Z"});
+    let report = Patch::Merge(json!({"metadata": {"annotations": report}}));
+    let params = PatchParams::default();
+    limits.patch("staging", &params, &report).await.unwrap();
+
     let wide = kubectl(plane, &namespace, "get climit -o wide");
     let rows = words(&wide);
-    let header = "NAME SLOTS IN-USE WAITING MODE READY AGE NAMES PAUSED-NAMES REASON";
+    let header = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE NAMES PAUSED-NAMES REASON";
     assert_eq!(rows[0].join(" "), header, "{wide}");
     let cells = [
+        "98",
+        "2026-11-21T10:00:00Z",
         r#"["amber","birch"]"#,
         r#"{"birch":"disk\u001bfull"}"#,
         "UnnamedHolders",

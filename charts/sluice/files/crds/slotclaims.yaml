@@ -42,6 +42,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .spec.renew.until
+      name: Until
+      type: string
     - jsonPath: .status.grants[*].slotNames
       name: Names
       priority: 1
@@ -168,6 +171,12 @@ spec:
                     type: integer
                   time:
                     description: Time at which the renewal was sent according to the holder's clock, such as `2026-01-31T09:30:00Z`. Informational only.
+                    maxLength: 35
+                    nullable: true
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
+                    type: string
+                  until:
+                    description: 'Time on the API server''s clock at which the holder gives up its slots, such as `2026-01-31T18:00:00Z`. It only shortens the lease. If it is set, limits without `leaseDurationSeconds` allow a lease of 24 hours instead of 1 hour. Ignored with `podRef`, `reusable` and `kind: RateLimit`.'
                     maxLength: 35
                     nullable: true
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
