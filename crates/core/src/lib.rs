@@ -105,10 +105,11 @@ pub use data::{
     Reuse, ReusePurpose, RevokeReason, SEGMENT_SEPARATOR, Sharing, SlotNames, Span, Stats,
     StatusWrite, Tick, Token, Uid, Units, Version, WriteOutcome, bounds, is_misspelt, later_format,
 };
+pub use data::{HistoryEntry, ReleaseCause, Stall, Transition, TransitionKind};
 pub use ledger::{BlockedRequests, Ledger, LimitSummary, RequestState, Wait, Waiter, audit};
 pub use messages::{
-    Cause, NO_PODS, Reason, RequestPhase, RequestStatus, ahead_in, is_met_by_controllers,
-    is_missing, lacks_room, unread,
+    Cause, NO_PODS, Overtakers, Overtaking, Reason, RequestPhase, RequestStatus, ahead_in,
+    is_met_by_controllers, is_missing, lacks_room, unread,
 };
 pub use request::Uncounted;
 

@@ -184,8 +184,10 @@ pub fn patch_claim(view: &mut RequestView, action: ClaimAction) -> bool {
             terms,
             comes_back,
             copies,
+            is_hold,
             ..
         } if is_pending(attempt) => {
+            claim.explained |= is_hold;
             claim.phase = ClaimPhase::Granted;
             if let Some(reuse) = &mut claim.reuse {
                 reuse.comes_back = comes_back;

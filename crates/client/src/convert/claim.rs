@@ -8,9 +8,10 @@ use sluice_api::granted::GrantedKind;
 use sluice_api::key::{Key, QualifiedKey};
 use sluice_api::status::LockMode;
 use sluice_core::{Amount, GrantedLease, LimitKey, LimitKind, Mention, Name, ParsedRequest, Span};
-use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Reuse, ReusePurpose, RevokeReason};
+use sluice_core::{ClaimPhase, ClaimView, LeaseTerms, Micros, Reuse, ReusePurpose, RevokeReason};
 
-/// Converts the fields that are specific to claims.
+/// Converts the fields that are specific to claims. Omits the description and the user, on which
+/// no decision depends, so that an embedded ledger does not copy them.
 pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Name) -> ClaimView {
     ClaimView {
         phase: match status.phase {
@@ -38,6 +39,9 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
             lock_delay: status.lock_delay_seconds.map(seconds).unwrap_or_default(),
         }),
         takeover: spec.takeover,
+        until: spec.is_hold().then(|| until(spec)),
+        description: None,
+        user: None,
         reuse: (spec.reusable && !is_taken(spec)).then(|| Reuse {
             // A session may be copied into another namespace, where it counts as a different
             // client.
@@ -54,6 +58,13 @@ pub fn claim_view(spec: &SlotClaimSpec, status: &SlotClaimStatus, namespace: &Na
             comes_back: status.comes_back.and_then(|it| super::decay(it).ok()),
         }),
     }
+}
+
+/// Returns the end of a hold. A hold with an invalid time lasts as long as its lease.
+fn until(spec: &SlotClaimSpec) -> Micros {
+    spec.hold_until().map_or(Micros::NEVER, |until| {
+        Micros(u64::try_from(until.as_microsecond()).unwrap_or(0))
+    })
 }
 
 /// Converts a lease to its form in a claim's status, with the slots divided among `copies`

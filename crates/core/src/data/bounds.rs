@@ -13,6 +13,12 @@ pub const REQUEST_NAMES_MAX: u64 = 256;
 pub const PAUSED_NAMES_LISTED_MAX: usize = 3;
 /// Length at which the reason for pausing a name is truncated in a message.
 pub const PAUSE_REASON_BYTES_MAX: usize = 80;
+/// Maximum number of holders that one message lists.
+pub const HOLDERS_LISTED_MAX: usize = 3;
+/// Length at which a holder's description is truncated in a message.
+pub const DESCRIPTION_BYTES_MAX: usize = 80;
+/// Maximum backoff between events that report changes in the holders that a request is waiting for.
+pub const HOLDER_EVENT_BACKOFF_MAX: Span = Span::seconds(600);
 /// Maximum length of an object name that the API server accepts.
 pub const OBJECT_NAME_BYTES_MAX: usize = 253;
 /// Estimated memory use of a request, in kilobytes per limit that it references.
@@ -135,6 +141,9 @@ pub const REFUSED_SETTLE: Span = Span::seconds(5);
 /// Minimum interval between writes of the remaining settling times of leases whose holders are
 /// gone.
 pub const SETTLING_NOTED_EVERY_MIN: Span = Span::seconds(1);
+/// Excess of a lease's written settling time over the remaining time at which it is rewritten
+/// immediately.
+pub const SETTLING_LAG_MAX: Span = Span::seconds(60);
 /// Polling interval for a node while a limit waits for proof that a pod has terminated.
 pub const NODE_CHECK_EVERY: Span = Span::seconds(15);
 /// How long a blocked request reserves slots in one limit while another limit also blocks it.
@@ -150,6 +159,15 @@ pub const CLAIM_ENDED_KEPT: Span = Span::seconds(300);
 pub const CLAIM_LEASE_DEFAULT: Span = Span::seconds(60);
 /// Maximum lease duration of a claim on limits that do not set `leaseDurationSeconds`.
 pub const CLAIM_LEASE_MAX: Span = Span::seconds(3_600);
+/// Maximum lease duration of a hold on limits that do not set `leaseDurationSeconds`.
+pub const HOLD_LEASE_MAX: Span = Span::seconds(86_400);
+/// How long a leader must have observed a hold's latest renewal before the hold can end. The holder
+/// confirms its grant within this time, and a wrong first reading of the server's clock is
+/// corrected.
+pub const HOLD_OBSERVED_FOR: Span = CLOCK_SETTLES_AFTER;
+/// Maximum interval between comparisons of a hold's end with the API server's clock, which may
+/// jump.
+pub const HOLD_CHECK_EVERY: Span = Span::seconds(60);
 /// Time after which an unrenewed grant lapses, if the claim waited for more than half its lease
 /// duration.
 pub const CLAIM_LAPSE_AFTER: Span = Span::seconds(15);

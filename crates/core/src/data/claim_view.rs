@@ -1,13 +1,13 @@
 //! The claim-specific part of a request.
 //!
-//! The shell parses it from a `SlotClaim`. It contains no timestamps: those in a claim are
-//! informational, and the ledger never compares them with a clock. The logic is in
-//! `request/claim.rs` and `request/claim_expiry.rs`.
+//! The shell parses it from a `SlotClaim`. Its only timestamp is the end of a hold. The others in a
+//! claim are informational, and the ledger never compares them with a clock. The logic is in
+//! `request/claim.rs`, `request/claim_expiry.rs` and `request/hold.rs`.
 
 use super::bounds::EXPIRY_MARGIN;
 use super::ids::{Name, Uid};
 use super::limit_object::Decay;
-use super::time::Span;
+use super::time::{Micros, Span};
 
 /// The `status.phase` of a claim.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -52,7 +52,7 @@ impl ClaimPhase {
 /// The reason a claim was revoked.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RevokeReason {
-    /// The lease expired, so the holder's own deadline has already passed.
+    /// The lease expired or the hold ended, so the holder's own deadline has already passed.
     Expired,
     /// The pod in `spec.podRef` is confirmed to have terminated, and the holder with it.
     PodEnded,
@@ -104,9 +104,25 @@ pub struct ClaimView {
     pub reuse: Option<Reuse>,
     /// Whether another process may take over the grant.
     pub takeover: bool,
+    /// For a hold, the time at which the holder gives up its slots. An invalid time is
+    /// [`Micros::NEVER`].
+    pub until: Option<Micros>,
+    /// The holder's description of itself. Untrusted text that is not escaped.
+    pub description: Option<Name>,
+    /// The user that owns the claim.
+    pub user: Option<Name>,
 }
 
 impl ClaimView {
+    /// Returns the end time of a granted hold, for display. Returns `None` if the lease would
+    /// expire first.
+    pub fn hold_end(&self, now: Micros) -> Option<Micros> {
+        let is_held = self.phase == ClaimPhase::Granted && !self.release;
+        let expiry = self.terms?.expiry();
+        self.until
+            .filter(|until| is_held && until.since(now) <= expiry)
+    }
+
     /// Returns the reason the grant needs multiple fencing tokens, if it does.
     pub(crate) fn purpose(&self) -> Option<ReusePurpose> {
         let takeover = self.takeover.then_some(ReusePurpose::Takeover);

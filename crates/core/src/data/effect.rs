@@ -218,6 +218,8 @@ pub enum ClaimAction {
         copies: u32,
         /// For a rate allotment, its refill rate.
         comes_back: Option<Decay>,
+        /// Whether the claim is a hold. The status tells the holder that its end time is enforced.
+        is_hold: bool,
     },
     /// Tests the `Pending` phase and the attempt, then records why the claim is waiting.
     Explain {

@@ -176,6 +176,14 @@ impl Amount {
         if self.is_rate() { 0 } else { self.units() }
     }
 
+    /// Returns the held slots as users count them: a holder of a lock counts as 1.
+    pub(crate) const fn slots_held(self) -> Units {
+        match self {
+            Self::Slots(_) | Self::Rate(_) => self.held(),
+            Self::Shared | Self::Exclusive => 1,
+        }
+    }
+
     /// Multiplies slots by `copies`, saturating on overflow. Returns a lock amount unchanged.
     pub fn times(self, copies: u32) -> Self {
         match self {

@@ -7,6 +7,7 @@ pub mod bounds;
 mod claim_view;
 mod command;
 mod effect;
+mod history;
 mod ids;
 mod job_view;
 mod limit_key;
@@ -26,6 +27,7 @@ pub use effect::{
     About, ChildWrite, ClaimAction, ClaimDeletion, Effect, Event, FamilyRef, Guard,
     LimitConditions, OpenGate, RequestAction, RequestPatch, StatusWrite,
 };
+pub use history::{HistoryEntry, ReleaseCause, Transition, TransitionKind};
 pub(crate) use ids::sum;
 pub use ids::{
     Amount, Attempt, Batch, Epoch, HolderKind, LOCK_UNITS, Name, Token, Uid, Units, Version,
@@ -41,7 +43,7 @@ pub use named_slots::{NamedSlot, NamedSlots, SlotNames};
 pub use options::{ClaimOptions, MemoryBounds, Options};
 pub use request_view::{
     Ask, Containers, End, Gates, Granted, GrantedLease, Mention, ParsedRequest, PodPhase, Progress,
-    RequestText, RequestView,
+    RequestText, RequestView, Stall,
 };
 pub use schema_version::{NAMES_SCHEMA, later_format};
 pub(crate) use selector::NamespaceLabels;

@@ -57,6 +57,8 @@ pub struct RequestView {
     pub claim: Option<ClaimView>,
     /// Set if the object is a `Job` that requests slots for all of its pods.
     pub job: Option<JobView>,
+    /// A warning about a misspelt annotation key of a pod.
+    pub unknown_annotation: Option<Name>,
 }
 
 /// The raw annotations of a request. A field is `None` if its annotation is absent.
@@ -193,7 +195,20 @@ pub enum End {
     Confirmed,
 }
 
-/// The fields of a pod's status that indicate termination.
+/// The reason that a pod makes no progress. Informational: the pod retains its slots.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Stall {
+    /// A container keeps crashing.
+    CrashLoopBackOff,
+    /// An image cannot be pulled.
+    ImagePull,
+    /// A container cannot be created, for example because a Secret is missing.
+    ContainerConfig,
+    /// The pod's node has stopped reporting.
+    NodeLost,
+}
+
+/// The fields of a pod's status that indicate termination or a stall.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Progress {
     /// The phase of the pod.
@@ -203,6 +218,8 @@ pub struct Progress {
     /// Whether the pod has a `DisruptionTarget` condition with reason `DeletionByPodGC`, meaning
     /// that the phase was not written by a kubelet.
     pub by_pod_gc: bool,
+    /// Set if the pod has not terminated and makes no progress.
+    pub stall: Option<Stall>,
 }
 
 impl RequestView {
@@ -216,11 +233,13 @@ impl RequestView {
         let annotations = [&text.slots, &text.locks, &text.rates]
             .into_iter()
             .flatten();
+        let claim = self.claim.iter();
+        let holder = claim.flat_map(|claim| claim.description.iter().chain(&claim.user));
         let labels = self.labels.iter();
         let bytes = |text: &Name| text.as_str().len();
         let bytes = labels
             .map(|(label, value)| bytes(label).saturating_add(bytes(value)))
-            .chain(annotations.map(bytes))
+            .chain(annotations.chain(holder).map(bytes))
             .fold(0, usize::saturating_add);
         let names = mentions.saturating_mul(REQUEST_KB);
         names.saturating_add(bytes / 1024)
@@ -230,6 +249,9 @@ impl RequestView {
     pub(crate) fn discard_contents(&mut self, message: String) {
         self.ask = Ask::Bad(message.into());
         self.labels = Arc::default();
+        if let Some(claim) = &mut self.claim {
+            (claim.description, claim.user) = (None, None);
+        }
         self.text = Arc::new(RequestText {
             attempt: self.text.attempt.clone(),
             ..RequestText::default()

@@ -1,9 +1,9 @@
 //! The ledger's two clocks: a monotonic clock for durations, and the API server's clock for
 //! timestamps.
 //!
-//! Values are never converted between the two, so no deadline depends on a wall clock.
 //! Safety-critical durations (settling, expiry) use only [`Tick`]. [`Micros`] is used for tokens,
-//! informational timestamps, and the clamped age of a queued request.
+//! informational timestamps, and the clamped age of a queued request. The only deadline on the API
+//! server's clock is the end of a hold (`request/hold.rs`).
 
 /// A monotonic instant, in milliseconds since the shell started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -56,6 +56,9 @@ impl Tick {
 }
 
 impl Micros {
+    /// A timestamp that no clock reaches.
+    pub const NEVER: Self = Self(u64::MAX);
+
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0) / 1000)

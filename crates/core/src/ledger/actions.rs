@@ -102,6 +102,7 @@ impl Ledger {
                 }
                 self.use_replacement_credit(uid);
             }
+            Action::RecordGrant => self.record_grant(uid),
             Action::Emit(message) => {
                 self.emit_for_request(uid, message);
             }
@@ -164,6 +165,7 @@ impl Ledger {
             ReleaseReason::Forced => &mut self.stats.releases_forced,
         };
         *counter = counter.saturating_add(1);
+        self.record_release(key, uid, release);
         let request = self.requests.get_mut(uid);
         let Some(request) = request.filter(|_| release.reason != ReleaseReason::Void) else {
             return;
@@ -320,6 +322,7 @@ impl Ledger {
     /// Removes a request from memory.
     pub(super) fn drop_request(&mut self, uid: &Uid) {
         self.context.only_latest.remove(uid);
+        self.context.holder_details.remove(uid);
         if let Some(request) = self.requests.remove(uid) {
             let namespace = &request.view().namespace;
             self.memory_quota.update(namespace, request.weight(), 0);

@@ -11,7 +11,7 @@ use super::timers::Timer;
 use crate::data::bounds::OPEN_GATE_REFUSED_PARK;
 use crate::data::{
     Admits, Batch, ChildOutcome, Effect, Found, Lease, LimitKey, LimitKind, LimitObject, Mode,
-    Name, Uid, WriteOutcome,
+    Name, TransitionKind, Uid, WriteOutcome,
 };
 use crate::limit::{
     ConfirmedState, Limit, LimitDelta, ReadResult, RecountPhase, StaleReason, Tombstone,
@@ -71,6 +71,9 @@ impl Ledger {
 
     /// Propagates the changes of a limit to the affected requests and limits.
     fn propagate_delta(&mut self, key: &LimitKey, delta: LimitDelta) {
+        if delta.is_replaced && !delta.removed.is_empty() {
+            self.record_deletion(key);
+        }
         for uid in delta.removed {
             self.on_lease_removed(key, &uid);
             self.work_queue.request(&uid);
@@ -352,6 +355,9 @@ impl Ledger {
             self.enqueue_requests_of(key);
         }
         self.apply_newer(object);
+        for uid in &applied.adopted {
+            self.record_transition(TransitionKind::Adopted, key, uid);
+        }
         for conflict in applied.conflicts {
             self.emit_for_limit(key, EventMessage::NameConflict(conflict));
         }

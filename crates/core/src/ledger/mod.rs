@@ -17,6 +17,7 @@
 //! | `leadership` | tracks whether this process may make decisions |
 //! | `memory_quota` | bounds the memory used by requests |
 //! | `event_recorder` | emits and rate-limits Kubernetes events |
+//! | `history` | records grants, adoptions and releases for the log |
 //! | `write_pacing` | bounds the rate of status writes |
 //! | `loop_guard` | suspends an object that is stuck in a reconcile loop |
 //! | `queries`, `audit` | read-only queries and consistency checks |
@@ -25,6 +26,8 @@ mod actions;
 pub mod audit;
 mod event_recorder;
 mod family;
+mod history;
+mod holder_details;
 mod leadership;
 mod limit_updates;
 mod loop_guard;
@@ -48,7 +51,9 @@ use std::sync::Arc;
 
 pub use queries::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
 
-use crate::data::{Command, Effect, LimitKey, Micros, Name, Now, Options, Span, Stats, Tick, Uid};
+use crate::data::{
+    Command, Effect, HistoryEntry, LimitKey, Micros, Name, Now, Options, Span, Stats, Tick, Uid,
+};
 use crate::limit::Limits;
 use crate::queue::{
     Context, OnlyLatestIndex, Pass, PassOutcome, PooledClaims, Queues, ReplacementCredits,
@@ -95,6 +100,8 @@ pub struct Ledger {
     /// The number of status writes so far.
     writes: u64,
     stats: Stats,
+    /// The entries that the caller has not taken yet, or `None` if the history is disabled.
+    history: Option<Vec<HistoryEntry>>,
     /// Scratch buffer for actions, reused to save allocations.
     actions: Actions,
 }
@@ -112,6 +119,7 @@ impl Ledger {
                 pooled: PooledClaims::default(),
                 replacement_credits: ReplacementCredits::default(),
                 only_latest: OnlyLatestIndex::default(),
+                holder_details: BTreeMap::new(),
                 namespaces: BTreeMap::new(),
                 claims: options.claims,
             },
@@ -129,6 +137,7 @@ impl Ledger {
             nodes_checked: BTreeMap::new(),
             writes: 0,
             stats: Stats::default(),
+            history: None,
             actions: Actions::new(),
         }
     }
@@ -259,6 +268,7 @@ impl Ledger {
         self.update_queue_state(uid);
         self.with_request(uid, Request::reconcile);
         self.update_only_latest(uid);
+        self.update_holder_details(uid);
         self.update_pooled(uid);
     }
 
@@ -306,7 +316,7 @@ impl Ledger {
                         let soon = self.context.now.tick.after(Span(1));
                         self.work_queue.wake(soon, Timer::Request(head.uid.clone()));
                     }
-                    self.context.queues.set_pinned(head.shape, head.is_pinned);
+                    self.context.queues.record_blocked(&head);
                     blocked.push(head);
                 }
             }

@@ -119,7 +119,8 @@ impl Ledger {
                 needed.insert((key.clone(), None), excess);
                 let limit_itself = RecallRequester {
                     client: None,
-                    outranked: None,
+                    priority: i32::MIN,
+                    is_outranked: false,
                     within: None,
                 };
                 self.recall_units(key, excess, limit_itself);
@@ -154,7 +155,8 @@ impl Ledger {
         }
         let requester_for = |shortfall: &Shortfall| RecallRequester {
             client: shape.client.as_ref(),
-            outranked: (highest.get(&shortfall.limit) > Some(&priority)).then_some(priority),
+            priority,
+            is_outranked: highest.get(&shortfall.limit) > Some(&priority),
             within: shortfall.of_share.then_some(&shape.namespace),
         };
         // A client that reuses claims gets slots for one acquisition at a time, which spreads slots

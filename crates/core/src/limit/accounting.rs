@@ -97,6 +97,12 @@ impl Limit {
         }
     }
 
+    /// Iterates over the durable leases that are not being released, with the retained amounts.
+    pub(crate) fn retained(&self) -> impl Iterator<Item = (&Uid, Amount)> {
+        let holders = self.held.keys();
+        holders.filter_map(|uid| Some((uid, self.retained_amount(uid)?)))
+    }
+
     /// Recomputes the totals from the durable, queued and in-flight leases.
     pub(super) fn recompute_usage(&mut self) {
         let in_flight = self.in_flight.as_ref();

@@ -1,22 +1,22 @@
-//! Settle deadlines for vanished holders that this controller knows only through their leases.
+//! Settle deadlines for vanished holders that the next controller knows only through their leases.
 //!
 //! The remaining time is periodically checkpointed in the status (`lingerSeconds`). The next
 //! controller resumes from there, so the slots are freed even if no single controller runs for the
 //! whole period. `request/release.rs` decides when such a lease is removed.
 
 use super::{Limit, NextWrite, WriteContext};
-use crate::data::bounds::SETTLING_NOTED_EVERY_MIN;
+use crate::data::bounds::{SETTLING_LAG_MAX, SETTLING_NOTED_EVERY_MIN};
 use crate::data::{LimitState, Span, Tick, Uid};
 
 /// The checkpoint interval is the shortest remaining time divided by this number.
 const CHECKPOINT_DIVISOR: u64 = 8;
 
 impl Limit {
-    /// Sets the removal deadline for the lease of a vanished holder, unless it already has one.
+    /// Sets the removal deadline for the lease of a vanished holder.
     ///
     /// The remaining time is checkpointed in the status for the next controller.
     pub(crate) fn settle_until(&mut self, uid: &Uid, at: Tick) {
-        self.settling.entry(uid.clone()).or_insert(at);
+        self.settling.insert(uid.clone(), at);
     }
 
     /// Returns the removal deadline of this holder's lease, if it is settling.
@@ -27,6 +27,15 @@ impl Limit {
     /// Clears the deadline once the holder's object has been observed after all.
     pub(crate) fn clear_settling(&mut self, uid: &Uid) {
         self.settling.remove(uid);
+    }
+
+    /// Returns `true` if a lease overstates its remaining time by much, as that of a hold does when
+    /// the hold is deleted.
+    fn has_outdated_linger(&self, now: Tick) -> bool {
+        self.settling.iter().any(|(uid, at)| {
+            let written = self.lease(uid).and_then(|lease| lease.linger);
+            written.is_some_and(|written| written > at.since(now).plus(SETTLING_LAG_MAX))
+        })
     }
 
     /// Records the remaining settle times in the next status if a checkpoint is due.
@@ -44,7 +53,7 @@ impl Limit {
         };
         let interval = Span(first.since(now).0 / CHECKPOINT_DIVISOR).max(SETTLING_NOTED_EVERY_MIN);
         let due = self.settling_written_at.get_or_insert(now).after(interval);
-        if due > now {
+        if due > now && !self.has_outdated_linger(now) {
             result.wakes.push(due);
             return;
         }

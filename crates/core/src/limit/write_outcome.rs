@@ -77,9 +77,11 @@ impl Limit {
             let new = in_flight.adds.get(uid);
             new.is_some_and(|new| new.running_token.is_some())
         };
+        let adopted = in_flight.adds.keys().filter(|uid| is_adopted(uid));
+        let adopted: Vec<Uid> = adopted.cloned().collect();
         // An adoption may free a name that its holder was listed with, or take the name of a pooled
         // claim, so it affects the queue and the other holders.
-        let adopts_names = self.is_named() && in_flight.adds.keys().any(is_adopted);
+        let adopts_names = self.is_named() && !adopted.is_empty();
         let (mut holders, mut conflicts) = (Vec::new(), Vec::new());
         if adopts_names {
             holders.extend(self.holders().cloned());
@@ -103,6 +105,7 @@ impl Limit {
             opened: in_flight.write.status.open,
             settled,
             holders,
+            adopted,
             conflicts,
         })
     }

@@ -106,6 +106,9 @@ impl Request {
         if to <= from {
             return;
         }
+        if reason == AbortReason::TimedOut && !self.is_claim() {
+            self.record_timeout_cause(context);
+        }
         // Build the message now, because the original cause is no longer available once the abort
         // has started. It is written only to a claim that reaches the final attempt.
         let message = if let AbortReason::Denied(cause) = &reason {

@@ -24,7 +24,7 @@ impl Request {
     /// count there.
     pub(crate) fn running_lease(&self, key: &LimitKey, context: &Context) -> Option<NewLease> {
         let limit = context.limits.existing(key)?;
-        let settled = self.settles_at(limit);
+        let settled = self.settles_at(limit, context.now);
         let ended = self.termination() == End::Confirmed
             || settled.is_some_and(|at| at <= context.now.tick);
         if self.is_unresolved()

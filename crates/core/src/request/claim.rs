@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::live_read::LiveRead;
 use super::termination::DeletionEvidence;
 use super::{Action, Actions, Phase, Request};
-use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, RECHECK_EVERY};
+use crate::data::bounds::{CLAIM_LEASE_DEFAULT, CLAIM_LEASE_MAX, HOLD_LEASE_MAX, RECHECK_EVERY};
 use crate::data::{
     Admits, Ask, Attempt, ClaimAction, ClaimDeletion, ClaimPhase, ClaimView, Effect, End,
     LeaseTerms, LimitKey, PatchOutcome, RequestAction, Span, Tick,
@@ -71,7 +71,8 @@ impl Request {
             keys.filter_map(|key| context.limits.get(key)?.spec())
         };
         let limit_lease = specs().filter_map(|spec| spec.lease).min();
-        let max_lease = limit_lease.unwrap_or(CLAIM_LEASE_MAX);
+        let default_max = claim.until.map_or(CLAIM_LEASE_MAX, |_| HOLD_LEASE_MAX);
+        let max_lease = limit_lease.unwrap_or(default_max);
         let lock_delay = specs().map(|spec| spec.lock_delay).max();
         Some(LeaseTerms {
             lease: claim
@@ -270,7 +271,9 @@ impl Request {
                 .is_some_and(|it| it.uid == lease.limit_uid);
             !same || limit.is_none_or(|limit| !limit.is_counted() || limit.is_disabled())
         });
-        let at = since.after(claim.terms.map_or(Span(0), LeaseTerms::linger));
+        let linger = claim.terms.map_or(Span(0), LeaseTerms::linger);
+        let at = self.hold_settles_at(context.now);
+        let at = at.unwrap_or(since.after(linger));
         (may_be_recounted && at > context.now.tick).then_some(at)
     }
 

@@ -1,11 +1,11 @@
 //! Lease expiry and revocation of granted claims (docs/internals/design.md 5.5; models `lease` and
 //! `ttl`).
 //!
-//! A claim is revoked when its lease expires, its maximum hold time is reached, its pod terminates
-//! or an operator releases it. The revocation is conditional on the latest observed renewal, so a
-//! concurrent renewal makes it fail. The slots are freed only after that write succeeds
-//! (`release.rs`), with one exception: if the API server rejects it repeatedly, an operator can
-//! free them anyway. See `claim.rs` for the tests.
+//! A claim is revoked when its lease expires, its hold ends (`hold.rs`), its maximum hold time is
+//! reached, its pod terminates or an operator releases it. The revocation is conditional on the
+//! latest observed renewal, so a concurrent renewal makes it fail. The slots are freed only after
+//! that write succeeds (`release.rs`), with one exception: if the API server rejects it repeatedly,
+//! an operator can free them anyway. See `claim.rs` for the tests.
 
 use super::{Action, Actions, Request};
 use crate::data::bounds::{CLAIM_LAPSE_AFTER, CLAIM_POD_CHECK_EVERY, REVOKES_REFUSED_MAX};
@@ -146,6 +146,12 @@ impl Request {
                 message: format!("its pod {name} (spec.podRef) terminated"),
             });
         }
+        if self.hold_ends_at(context.now).is_some_and(|at| at <= now) {
+            return Some(Revocation {
+                reason: RevokeReason::Expired,
+                message: "its hold ended (spec.renew.until)".to_owned(),
+            });
+        }
         let held = now.since(self.held_since?);
         if let Some(max_hold) = claim.hold_max
             && held >= max_hold
@@ -191,13 +197,10 @@ impl Request {
             .zip(self.held_since)
             .map(|(max_hold, since)| since.after(max_hold));
         let deadline = self.lease_deadline().map(|(at, _)| at);
-        actions.extend(
-            max_hold
-                .into_iter()
-                .chain(deadline)
-                .min()
-                .map(Action::WakeAt),
-        );
+        let deadlines = [max_hold, deadline, self.hold_ends_at(context.now)];
+        if let Some(first) = deadlines.into_iter().flatten().min() {
+            actions.push(Action::WakeAt(self.next_check(first, context.now.tick)));
+        }
     }
 
     /// Polls the pod in `spec.podRef`, because the claim is revoked when that pod terminates.

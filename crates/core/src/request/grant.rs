@@ -347,6 +347,7 @@ impl Request {
                 uses,
                 copies: self.copies(),
                 comes_back: refill,
+                is_hold: self.is_hold(),
             })
         } else {
             let adds_finalizer = needs_proof && !self.view.finalizer;

@@ -121,31 +121,15 @@ impl Request {
         }
     }
 
-    /// Handles the response to the patch that fails the request. A failed pod displays the reason
-    /// itself, but a Job needs an event. If the patch is rejected, the Job stays suspended, which
-    /// is reported once.
-    pub(super) fn on_fail_response(
-        &mut self,
-        outcome: &PatchOutcome,
-        context: &Context,
-        actions: &mut Actions,
-    ) {
-        if !self.is_job() {
-            return;
-        }
-        match outcome {
-            PatchOutcome::Applied(_) => {
-                let (cause, message) = self.explain_end(context);
-                actions.push(Action::Emit(EventMessage::GaveUp(cause, message)));
-            }
-            PatchOutcome::Refused(message) if !self.job.rejection_reported => {
-                self.job.rejection_reported = true;
-                actions.push(Action::Emit(EventMessage::FailRefused(message.clone())));
-            }
-            PatchOutcome::Refused(_)
-            | PatchOutcome::Gone
-            | PatchOutcome::Busy
-            | PatchOutcome::Unknown => {}
+    /// Handles the response to the patch that fails the request. If the patch is rejected, a Job
+    /// stays suspended, which is reported once.
+    pub(super) fn on_fail_response(&mut self, outcome: &PatchOutcome, actions: &mut Actions) {
+        if let PatchOutcome::Refused(message) = outcome
+            && self.is_job()
+            && !self.job.rejection_reported
+        {
+            self.job.rejection_reported = true;
+            actions.push(Action::Emit(EventMessage::FailRefused(message.clone())));
         }
     }
 

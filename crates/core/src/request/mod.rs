@@ -10,6 +10,7 @@
 //! | `grant.rs` | writing leases and opening the gate |
 //! | `abort.rs` | rolling back a grant |
 //! | `timeout.rs` | wait timeouts |
+//! | `wait_report.rs` | what events have reported about the wait |
 //! | `only_latest.rs` | superseded requests |
 //! | `observe.rs` | watch events, live reads and patch responses |
 //! | `presence.rs` | whether the object still exists |
@@ -18,6 +19,7 @@
 //! | `adopt.rs` | counting running holders that have no lease |
 //! | `claim.rs` | admission and deletion of claims |
 //! | `claim_expiry.rs` | lease expiry and revocation of claims |
+//! | `hold.rs` | claims that end at a given time |
 //! | `copies.rs` | concurrent use of one claim |
 //! | `job.rs` | whole Jobs |
 
@@ -38,6 +40,7 @@ mod claim;
 mod claim_expiry;
 mod copies;
 mod grant;
+mod hold;
 mod job;
 mod linger;
 mod live_read;
@@ -53,6 +56,7 @@ mod termination;
 mod timeout;
 mod uncounted;
 mod values;
+mod wait_report;
 
 pub(crate) use termination::{DeletionEvidence, classify};
 pub use uncounted::Uncounted;
@@ -66,6 +70,7 @@ use patch_retry::PatchRetry;
 use plan::Plan;
 use presence::Presence;
 use resolve::ResolveInput;
+use wait_report::WaitReport;
 
 /// A request and its state.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,6 +113,8 @@ pub(crate) struct Request {
     waited_before: Option<Span>,
     /// The cause reported by the latest event.
     reported_cause: Option<Cause>,
+    /// The other facts that events have reported about the wait.
+    wait_report: WaitReport,
     /// Whether a patch that is not part of the grant (finalizer, label, phase) is in flight.
     side_patch: bool,
     /// The earliest time for the next side patch.
@@ -116,6 +123,8 @@ pub(crate) struct Request {
     granted_text: Option<Arc<RequestText>>,
     /// Whether an event has reported the timeout.
     timeout_reported: bool,
+    /// Whether an event has reported a misspelt annotation key.
+    unknown_annotation_reported: bool,
     /// When the request was first observed holding its slots.
     held_since: Option<Tick>,
     /// Claim-specific state.
@@ -161,10 +170,12 @@ impl Request {
             first_seen: now,
             waited_before: None,
             reported_cause: None,
+            wait_report: WaitReport::default(),
             side_patch: false,
             side_patch_after: Tick(0),
             granted_text: None,
             timeout_reported: false,
+            unknown_annotation_reported: false,
             held_since: None,
             claim: ClaimObservations::default(),
             job: JobObservations::default(),
@@ -204,6 +215,7 @@ impl Request {
             progress: Progress::default(),
             claim: (lease.kind == HolderKind::Claim).then_some(claim),
             job: (lease.kind == HolderKind::Job).then(JobView::default),
+            unknown_annotation: None,
         };
         Self {
             presence: Presence::unresolved(),

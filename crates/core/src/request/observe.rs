@@ -215,7 +215,7 @@ impl Request {
                 }
             }
             PatchKind::Fail => {
-                self.on_fail_response(&outcome, context, actions);
+                self.on_fail_response(&outcome, actions);
                 self.on_side_patch_response(outcome, context, actions);
             }
             PatchKind::StripFinalizer

@@ -8,7 +8,7 @@
 use super::abort::AbortReason;
 use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
 use crate::data::{Attempt, End, LimitKey};
-use crate::messages::Cause;
+use crate::messages::{Cause, EventMessage};
 use crate::queue::{Context, QueueState, ShapeId};
 
 /// A row of the recovery table. If several apply, `situation` returns the first that it checks.
@@ -55,6 +55,9 @@ impl Request {
             // A request whose gate was restored from backup is not running, so it needs no
             // tentative leases.
             self.cancel_all_tentative(context, actions);
+        }
+        if !matches!(situation, Situation::Ended(_)) {
+            self.report_unknown_annotation(actions);
         }
         match situation {
             Situation::Ended(end) => self.end(end, context, actions),
@@ -134,6 +137,17 @@ impl Request {
                 Situation::NoLease(QueueState::Ineligible(id, Cause::Unsettled))
             }
             (Some(id), false, None) => Situation::NoLease(QueueState::Queued(id, self.rank())),
+        }
+    }
+
+    /// Emits one event for a misspelt annotation key. Users of workflow engines do not see
+    /// admission warnings.
+    fn report_unknown_annotation(&mut self, actions: &mut Actions) {
+        if let Some(warning) = &self.view.unknown_annotation
+            && !std::mem::replace(&mut self.unknown_annotation_reported, true)
+        {
+            let message = EventMessage::UnknownAnnotation(warning.to_string());
+            actions.push(Action::Emit(message));
         }
     }
 

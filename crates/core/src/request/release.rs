@@ -18,7 +18,7 @@ use super::termination::{DeletionEvidence, classify};
 use super::{Action, Actions, Phase, Release, ReleaseReason, Request};
 use crate::data::bounds::{NODE_CHECK_EVERY, NOTICE_AFTER, RECHECK_EVERY, REFUSED_SETTLE};
 use crate::data::{
-    Containers, End, Lease, LimitKey, ReleasePolicy, RequestAction, RequestText, Span, Tick,
+    Containers, End, Lease, LimitKey, Now, ReleasePolicy, RequestAction, RequestText, Span, Tick,
 };
 use crate::limit::Limit;
 use crate::messages::EventMessage;
@@ -34,7 +34,7 @@ enum ReleaseTime {
 
 impl Request {
     /// Returns when this terminated holder's lease on `limit` may be released.
-    fn release_time(&self, end: End, limit: &Limit, lease: &Lease, now: Tick) -> ReleaseTime {
+    fn release_time(&self, end: End, limit: &Limit, lease: &Lease, now: Now) -> ReleaseTime {
         let is_rate = lease.amount.is_rate();
         match end {
             _ if is_rate => ReleaseTime::Now(ReleaseReason::Rate),
@@ -44,9 +44,9 @@ impl Request {
             End::Presumed if self.node_out_of_service || self.vanished_after_termination(lease) => {
                 ReleaseTime::Now(ReleaseReason::Confirmed)
             }
-            End::Presumed => match self.settles_at(limit) {
+            End::Presumed => match self.settles_at(limit, now) {
                 None => ReleaseTime::OnProof,
-                Some(at) if at > now => ReleaseTime::At(at),
+                Some(at) if at > now.tick => ReleaseTime::At(at),
                 // The kubelet rejected the pod, or no pod of the Job remains.
                 Some(_) if self.was_rejected_by_kubelet() || self.is_job() => {
                     ReleaseTime::Now(ReleaseReason::Confirmed)
@@ -66,7 +66,10 @@ impl Request {
 
     /// Returns when the settling time of `limit` elapses for this holder, or `None` if only proof
     /// can free the slots.
-    pub(super) fn settles_at(&self, limit: &Limit) -> Option<Tick> {
+    pub(super) fn settles_at(&self, limit: &Limit, now: Now) -> Option<Tick> {
+        if let Some(at) = self.hold_settles_at(now) {
+            return Some(at);
+        }
         // Use the deadline computed on first observation, because the value in the status keeps
         // decreasing.
         if self.is_unresolved()
@@ -192,6 +195,10 @@ impl Request {
         if matches!(self.phase, Phase::Held) {
             return;
         }
+        // The gate may also have opened during an abort, or the holder may already have terminated.
+        if self.phase != Phase::Waiting && self.view.granted.is_some() {
+            actions.push(Action::RecordGrant);
+        }
         actions.push(Action::UnblockRecount);
         if self.queue_state != QueueState::NotWaiting {
             actions.push(Action::SetQueueState(QueueState::NotWaiting));
@@ -206,12 +213,15 @@ impl Request {
         if end == End::Presumed {
             self.presumed_since.get_or_insert(now);
         }
+        // The next controller will know only the lease, so the lease records the remaining time.
+        let is_deleted_hold =
+            self.presence.is_gone() && self.hold_settles_at(context.now).is_some();
         let (mut needs_proof, mut settles) = (false, false);
         for (key, limit, lease) in self.leases(context) {
-            match self.release_time(end, limit, lease, now) {
+            match self.release_time(end, limit, lease, context.now) {
                 ReleaseTime::Now(reason) => actions.push(self.release_action(key, lease, reason)),
-                ReleaseTime::At(at) if self.is_unresolved() => {
-                    actions.push(Action::WakeAt(at));
+                ReleaseTime::At(at) if self.is_unresolved() || is_deleted_hold => {
+                    actions.push(Action::WakeAt(self.next_check(at, now)));
                     actions.push(Action::SettleUntil(key.clone(), at));
                 }
                 ReleaseTime::At(_) => settles = true,
@@ -220,8 +230,9 @@ impl Request {
         }
         if needs_proof || settles {
             let limits = self.leases(context).map(|(_, limit, _)| limit);
-            let soonest = limits.filter_map(|limit| self.settles_at(limit)).min();
-            actions.extend(soonest.filter(|at| *at > now).map(Action::WakeAt));
+            let deadlines = limits.filter_map(|limit| self.settles_at(limit, context.now));
+            let soonest = deadlines.min().filter(|at| *at > now);
+            actions.extend(soonest.map(|at| Action::WakeAt(self.next_check(at, now))));
         }
         if needs_proof
             && !self.node_out_of_service

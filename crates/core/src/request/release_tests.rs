@@ -72,7 +72,7 @@ fn ended() -> RequestView {
     view.progress = Progress {
         phase: PodPhase::Terminal,
         containers: Containers::AllTerminated,
-        by_pod_gc: false,
+        ..Progress::default()
     };
     view
 }

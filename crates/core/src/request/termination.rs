@@ -99,6 +99,7 @@ mod tests {
             phase,
             containers,
             by_pod_gc,
+            stall: None,
         };
         view.node = bound.then(|| "node-1".into());
         view

@@ -62,6 +62,8 @@ pub(crate) enum Action {
     UnblockRecount,
     /// Reports that the request was granted after waiting this long.
     Granted(Span),
+    /// Records the leases of the grant record in the history.
+    RecordGrant,
     Emit(EventMessage),
 
     /// Reconciles the request again at this time.

@@ -248,6 +248,9 @@ fn create_claim(world: &mut World, claims: &mut u64) {
             copies: 1 + u32::try_from(world.rng.roll(3)).unwrap(),
             ..Reuse::new(program.into(), ReusePurpose::Hold)
         });
+        // Derived from the counter: an extra draw would change the history of every seed.
+        let is_hold = claim.reuse.is_none() && claims.is_multiple_of(4);
+        claim.until = is_hold.then(|| view.arrival.after(Span::seconds(*claims % 7 * 5)));
     }
     world.server.put_pod(view);
 }

@@ -56,7 +56,7 @@ pub(crate) fn terminate(world: &mut World, uid: &Uid) {
             view.progress = Progress {
                 phase: PodPhase::Terminal,
                 containers: Containers::AllTerminated,
-                by_pod_gc: false,
+                ..Progress::default()
             };
             world.server.put_pod(view);
         }

@@ -84,6 +84,7 @@ pub fn pod(name: &str, slots: &str) -> RequestView {
         progress: Progress::default(),
         claim: None,
         job: None,
+        unknown_annotation: None,
     }
 }
 
@@ -92,17 +93,8 @@ pub(crate) fn claim(name: &str, slots: &str) -> RequestView {
     RequestView {
         text: Arc::new(RequestText::default()),
         claim: Some(ClaimView {
-            phase: ClaimPhase::Pending,
-            seq: 0,
-            explained: false,
-            release: false,
-            expired: false,
             lease: Some(Span::seconds(20)),
-            hold_max: None,
-            pod: None,
-            terms: None,
-            reuse: None,
-            takeover: false,
+            ..ClaimView::default()
         }),
         ..pod(name, slots)
     }

@@ -329,12 +329,14 @@ impl Server {
         PatchOutcome::Gone
     }
 
-    /// Renews a claim, advancing its sequence number by `step`. Has no effect on the claim if the
-    /// CRD rules forbid the renewal.
+    /// Renews a claim, advancing its sequence number by `step` and the end of a hold by as many
+    /// seconds. Has no effect on the claim if the CRD rules forbid the renewal.
     pub(crate) fn renew_claim(&mut self, uid: &Uid, step: u64) {
         self.write_claim(uid, |claim| {
             let renews = !claim.release && !claim.phase.is_final();
-            claim.seq += if renews { step } else { 0 };
+            let step = if renews { step } else { 0 };
+            claim.seq += step;
+            claim.until = claim.until.map(|it| it.after(Span::seconds(step)));
         });
     }
 

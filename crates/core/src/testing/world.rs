@@ -28,6 +28,8 @@ const REQUESTS_AUDITED: usize = 50;
 /// A controller's ledger and its in-flight messages.
 pub(crate) struct Controller {
     pub(crate) ledger: Ledger,
+    /// The history that the ledger has recorded.
+    pub(crate) history: Vec<HistoryEntry>,
     /// The number of log entries that its watches have delivered.
     watch_position: usize,
     /// Effects that have not reached the server yet.
@@ -120,6 +122,7 @@ impl World {
             _ => format!("p{}", self.starts),
         };
         let mut ledger = Ledger::new(options(&id));
+        ledger.enable_history();
         let now = self.now();
         self.list(&mut ledger);
         // Every controller acts as the leader, so that they compete.
@@ -128,6 +131,7 @@ impl World {
         let watch_position = self.server.log.len();
         let mut controller = Controller {
             ledger,
+            history: Vec::new(),
             watch_position,
             outbox: VecDeque::new(),
             inbox: VecDeque::new(),
@@ -362,6 +366,7 @@ fn collect(controller: &mut Controller, seed: u64, server: &Server) {
         let epoch = controller.ledger.epoch_needed();
         controller.ledger.handle(now, Command::Lead { epoch });
     }
+    controller.history.extend(controller.ledger.take_history());
     controller.unaudited += 1;
     if controller.unaudited * REQUESTS_AUDITED < controller.ledger.requests_len() {
         return;

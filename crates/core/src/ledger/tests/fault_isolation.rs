@@ -33,6 +33,22 @@ fn pod_in(world: &mut World, namespace: &str, name: &str, slots: &str) -> Uid {
 }
 
 #[test]
+fn a_misspelt_annotation_is_reported_once_and_the_pod_holds_nothing() {
+    let mut world = world(&[("gpu", 1)]);
+    let mut view = pod("typo", "");
+    view.gates.ours = None;
+    view.ask = Ask::Bad("no request".into());
+    view.unknown_annotation = Some("did you mean sluice.dev/slots?".into());
+    world.server.put_pod(view.clone());
+    world.settle(3);
+    let last = world.server.put_pod(view);
+    world.settle(3);
+    let expected = ["UnknownAnnotation did you mean sluice.dev/slots?"];
+    assert_eq!(world.events, expected);
+    assert_eq!(world.server.pods[&last.uid], last);
+}
+
+#[test]
 fn pods_that_cannot_be_patched_hold_up_no_limit_of_another_namespace() {
     let mut world = World::new(1, 0, 1);
     for number in 0..2 * RECOUNT_RAISES_IN_FLIGHT {

@@ -1,0 +1,78 @@
+//! The entries of the history log. No decision depends on them.
+
+use super::ids::{Name, Units};
+use super::limit_key::LimitKey;
+use super::limit_object::Lease;
+use super::time::{Micros, Span};
+
+/// One entry of the history. Times are on the API server's clock.
+///
+/// The shell adds `Started`, `Alive` and `Stopped`, which tell a reader the period that a log
+/// covers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HistoryEntry {
+    /// A leadership term started.
+    Started(Micros),
+    /// The leader is still running.
+    Alive(Micros),
+    /// The leader shut down.
+    Stopped(Micros),
+    /// A limit was deleted while it had holders. Their releases are not recorded unless it is
+    /// re-created.
+    Deleted(Micros, LimitKey),
+    /// A lease was granted, adopted or released.
+    Lease(Box<Transition>),
+}
+
+/// A change in the holders of a limit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Transition {
+    /// The change.
+    pub kind: TransitionKind,
+    /// The time of the decision.
+    pub at: Micros,
+    /// The limit or lock.
+    pub limit: LimitKey,
+    /// The holder's lease, as recorded in the limit's status.
+    pub lease: Lease,
+    /// The user that owns the claim, if known.
+    pub user: Option<Name>,
+    /// The claim's description of its holder, if known. Untrusted text that is not escaped.
+    pub description: Option<Name>,
+    /// The time from the holder's creation to its grant. `None` after an adoption, or if only the
+    /// lease is known.
+    pub waited: Option<Span>,
+    /// The limit's slots, or 1 for a lock.
+    pub capacity: Units,
+    /// The slots held after this transition, or the number of holders for a lock.
+    pub in_use: Units,
+}
+
+impl Transition {
+    /// Returns the holder's slots, or 1 for a lock.
+    pub fn slots(&self) -> Units {
+        self.lease.amount.slots_held()
+    }
+}
+
+/// The kind of a [`Transition`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransitionKind {
+    /// The holder's gate opened.
+    Granted,
+    /// A lease for a holder that was already running became durable.
+    Adopted,
+    /// The lease is being removed.
+    Released(ReleaseCause),
+}
+
+/// The justification for a release.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReleaseCause {
+    /// The holder terminated or released its slots.
+    Confirmed,
+    /// The holder vanished or its lease expired, and the settling time has elapsed.
+    Presumed,
+    /// An operator released the slots.
+    Forced,
+}
