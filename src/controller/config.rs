@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::election::Timing;
-use crate::ledger::{ClaimOptions, MemoryBounds};
+use crate::ledger::{ClaimOptions, MemoryBounds, Span};
 
 /// Controller configuration.
 #[derive(Clone, Debug)]
@@ -74,6 +74,13 @@ pub(super) const EVENTS_MAX: usize = 256;
 pub(super) const EVENT_ATTEMPTS: u32 = 3;
 /// Delay between attempts to send an event.
 pub(super) const EVENT_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Capacity of the queue of history lines. Further lines are dropped and counted.
+pub(super) const HISTORY_LINES_MAX: usize = 8_192;
+/// Time without a history line after which the leader logs `alive`, so that a reader can tell an
+/// idle period from a gap in the log.
+pub(super) const HISTORY_ALIVE_AFTER: Span = Span::seconds(60);
+/// How long shutdown waits for queued history lines to be logged.
+pub(super) const HISTORY_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of new terms queued for announcement.
 pub(super) const TERMS_MAX: usize = 8;
 /// How long shutdown waits for in-flight requests.

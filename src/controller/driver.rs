@@ -15,6 +15,7 @@ use tracing::{info, trace};
 use super::config::BATCH_MAX;
 use super::execute::Executor;
 use super::faults;
+use super::history::HistorySender;
 use super::kube_transport::SharedTransport;
 use super::metrics::Metrics;
 use super::watches::DriverMessage;
@@ -50,6 +51,8 @@ pub(super) struct Driver {
     pub(super) required_epoch: watch::Sender<u64>,
     /// New terms to announce as events. Has no receiver if leader election is disabled.
     pub(super) terms: Sender<Epoch>,
+    /// `None` if the history is disabled.
+    pub(super) history: Option<HistorySender>,
 }
 
 impl Driver {
@@ -59,6 +62,9 @@ impl Driver {
         let mut scrapes = self.metrics.gauge_requests();
         let mut batch = Vec::with_capacity(BATCH_MAX);
         let mut passes: u64 = 0;
+        if self.history.is_some() {
+            self.ledger.enable_history();
+        }
         loop {
             let wake = start + self.next_wake(start);
             batch.clear();
@@ -91,7 +97,13 @@ impl Driver {
             let has_mandate = self.has_mandate();
             self.metrics
                 .update_gauges_if_requested(&self.ledger, has_mandate);
+            if let Some(history) = &mut self.history {
+                history.send_pass(&mut self.ledger, has_mandate, now);
+            }
             self.heartbeat.beat();
+        }
+        if let Some(history) = self.history.take() {
+            history.stop(self.now(start));
         }
         info!("shutting down: waiting for requests in flight");
         // Keep receiving responses, or their senders would block.

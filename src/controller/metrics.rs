@@ -177,6 +177,7 @@ struct MetricsState {
     stat_counters: [Counter; STAT_COUNTERS.len()],
     releases: Family<KindLabel, Counter>,
     events_dropped: Counter,
+    history_lines_dropped: Counter,
     watch_errors: Family<KindLabel, Counter>,
     writes: Family<WriteLabels, Counter>,
     denials: AdmissionDenials,
@@ -200,6 +201,7 @@ impl Metrics {
             stat_counters: std::array::from_fn(|_| Counter::default()),
             releases: Family::default(),
             events_dropped: Counter::default(),
+            history_lines_dropped: Counter::default(),
             watch_errors: Family::default(),
             writes: Family::default(),
             denials: AdmissionDenials::default(),
@@ -265,6 +267,11 @@ impl Metrics {
     /// Counts an event dropped because the event queue was full.
     pub(super) fn record_dropped_event(&self) {
         self.0.events_dropped.inc();
+    }
+
+    /// Counts a history line dropped because the log stream could not keep up.
+    pub(super) fn record_dropped_history_line(&self) {
+        self.0.history_lines_dropped.inc();
     }
 
     /// Adds the ledger's statistics accumulated since the previous call.
@@ -375,6 +382,16 @@ impl MetricsState {
             "releases",
             "Releases by kind: confirmed, presumed (pod termination could not be confirmed), forced (by an operator), void (cancelled grant)",
             self.releases.clone(),
+        );
+        self.register_failures();
+    }
+
+    fn register_failures(&mut self) {
+        let registry = &mut self.registry;
+        registry.register(
+            "history_lines_dropped",
+            "History lines dropped because the log stream could not keep up",
+            self.history_lines_dropped.clone(),
         );
         registry.register(
             "events_dropped",

@@ -9,9 +9,9 @@
 //!
 //! A single task, the driver, owns the ledger. `watches` converts watch events into commands for
 //! it, and `execute` runs its effects with bounded concurrency and returns the responses. Events
-//! use a separate queue, and `sweep` labels pods that admission missed. `leader_election` provides
-//! the mandate that every write requires. All API access goes through the `transport::Transport`
-//! trait. Tested by `tests/it` on a real control plane.
+//! and `history` lines use separate queues, and `sweep` labels pods that admission missed.
+//! `leader_election` provides the mandate that every write requires. All API access goes through
+//! the `transport::Transport` trait. Tested by `tests/it` on a real control plane.
 
 mod admission_denials;
 mod config;
@@ -21,6 +21,7 @@ mod driver;
 mod events;
 mod execute;
 mod faults;
+mod history;
 mod http_server;
 mod in_flight;
 mod intercepted;
@@ -42,7 +43,14 @@ mod watches;
 mod wire;
 
 pub use config::{Config, Election};
+#[doc(hidden)]
+pub use history::HistoryLine;
 pub use kube_transport::KubeTransport;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::reference as reference_of_metrics;
+#[doc(hidden)]
+pub use run::run_with_history;
 pub use run::{RunError, run};
+
+#[doc(hidden)]
+pub use crate::ledger::HistoryEntry;

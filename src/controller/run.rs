@@ -7,6 +7,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -15,6 +16,7 @@ use tracing::{info, warn};
 use super::config::{Config, DRAIN_TIMEOUT, Election, INBOX_MAX, RELEASE_TIMEOUT, TERMS_MAX};
 use super::driver::Driver;
 use super::execute::Executor;
+use super::history::{HistoryLine, HistorySender, HistoryThread};
 use super::http_server::{self, Endpoint, EndpointState, ServerHandle};
 use super::kube_transport::SharedTransport;
 use super::leader_election::{self, Candidacy};
@@ -57,6 +59,22 @@ pub async fn run(
     config: Config,
     transport: impl Transport,
     stop: watch::Receiver<bool>,
+) -> Result<(), RunError> {
+    let (lines, thread) = HistoryThread::start().unzip();
+    let result = run_with_history(config, transport, stop, lines).await;
+    if let Some(thread) = thread {
+        thread.flush().await;
+    }
+    result
+}
+
+/// Like [`run`], but sends the history to `history` instead of logging it, and starts no thread for
+/// it. `None` disables the history.
+pub async fn run_with_history(
+    config: Config,
+    transport: impl Transport,
+    stop: watch::Receiver<bool>,
+    history: Option<SyncSender<HistoryLine>>,
 ) -> Result<(), RunError> {
     let transport: SharedTransport = faults::with_faults(Arc::new(transport));
     let scopes = scopes(&config.namespaces);
@@ -131,9 +149,11 @@ pub async fn run(
         sender.clone(),
     ));
     let scopes: Arc<[Name]> = scopes.into_iter().flatten().collect();
+    let process = Name::from(process);
     let driver = Driver {
+        history: history.map(|lines| HistorySender::new(lines, process.clone(), metrics.clone())),
         ledger: Ledger::new(Options {
-            process: process.into(),
+            process,
             events: config.events,
             claims: config.claims,
             spares_etcd: true,

@@ -1,12 +1,14 @@
 //! `sluice controller`: flags, logging setup and startup.
 
 mod log;
+mod log_writer;
 mod memory_limit;
 mod webhook;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use http::{HeaderValue, header};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -24,6 +26,8 @@ use crate::webhook::Webhook;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum idle time on a connection. A healthy watch is never silent for this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(70);
+/// The API server derives the field manager of a write from this header.
+const USER_AGENT: &str = concat!("sluice-controller/", env!("CARGO_PKG_VERSION"));
 /// The admission policies of a Helm release named `sluice`.
 const POLICIES: &str = "sluice-gate,sluice-attempt,sluice-claim-user,sluice-request,sluice-template,sluice-guard,\
     sluice-binding,sluice-status,sluice-claim,sluice-claim-guard,sluice-cage,sluice-limit-cage,sluice-claim-cage,\
@@ -37,7 +41,7 @@ const POLICIES: &str = "sluice-gate,sluice-attempt,sluice-claim-user,sluice-requ
     after_help = "\
 Environment:
   SLUICE_LOG    Log level: off, error, warn, info (default), debug or trace, or per-module levels
-                such as info,sluice=debug
+                such as info,sluice=debug. info,sluice::history=off disables the history
 
 Examples:
   sluice controller --metrics-addr [::]:9090 --health-addr [::]:8080    # as the chart runs it
@@ -159,6 +163,8 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     server.connect_timeout = Some(CONNECT_TIMEOUT);
     server.read_timeout = Some(READ_TIMEOUT);
     server.reset_reader_on_write = true;
+    let agent = HeaderValue::from_static(USER_AGENT);
+    server.headers.push((header::USER_AGENT, agent));
     let (client, clock) = client::connect_with(server)?;
     let host = std::env::var("HOSTNAME").ok();
     let webhook = arguments.webhook;
@@ -211,11 +217,12 @@ fn non_empty(names: &[String]) -> Vec<String> {
 
 fn init_logging(format: LogFormat) -> Result<(), CliError> {
     let filter = log::from_environment().map_err(|error| CliError::Usage(error.to_string()))?;
-    let coloured = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
+    let coloured = is_terminal && format == LogFormat::Text;
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(coloured)
-        .with_writer(std::io::stderr);
+        .with_writer(move || log_writer::OneLine::new(std::io::stderr(), coloured));
     match format {
         LogFormat::Text => logs.init(),
         LogFormat::Json => logs.json().init(),

@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 use super::patch::{add, test, without_nulls};
 use super::pod::{arrival, effective_priority, lease_granted, version};
 use super::status::{attempt_number, attempt_of, time};
-use crate::api::claim::{ClaimGrant, ClaimPhase as ApiPhase, SlotClaimSpec, SlotClaimStatus};
+use crate::api::claim::{
+    ClaimGrant, ClaimPhase as ApiPhase, HOLD_REASON, SlotClaimSpec, SlotClaimStatus,
+};
 use crate::controller::transport::PatchOperation;
 use crate::convert::{api_decay, claim_grant, claim_view, claim_wants};
 use crate::ledger::{
-    Amount, Ask, Attempt, ClaimAction, Gates, Granted, GrantedLease, Name, Progress, RequestAction,
-    RequestView, Span,
+    Amount, Ask, Attempt, ClaimAction, ClaimView, Gates, Granted, GrantedLease, Name, Progress,
+    RequestAction, RequestView, Span,
 };
 
 /// Maximum length of a status message, in characters. The API rejects longer ones.
@@ -62,7 +64,12 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         },
     };
     let pending = status.phase == ApiPhase::Pending;
-    let claim = claim_view(&spec, &status, &namespace);
+    let non_empty = |text: &str| (!text.is_empty()).then(|| Name::from(text));
+    let claim = ClaimView {
+        description: non_empty(&spec.holder),
+        user: non_empty(&spec.user),
+        ..claim_view(&spec, &status, &namespace)
+    };
     RequestView {
         uid: meta.uid.clone().unwrap_or_default().into(),
         namespace,
@@ -89,18 +96,19 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
         progress: Progress::default(),
         claim: Some(claim),
         job: None,
+        unknown_annotation: None,
     }
 }
 
 /// Parses the fields of an invalid spec one by one, and retains the valid ones.
 ///
 /// `renew.seq` is extracted even if the rest of `renew` is invalid, because the patch that revokes
-/// a claim tests it.
+/// a claim tests it. So is `renew.until`, which would otherwise leave a hold without an end.
 fn parse_valid_fields(spec: &Value) -> SlotClaimSpec {
     let fields = spec.as_object().into_iter().flatten();
     let valid = fields.filter_map(|(name, value)| {
         let value = match value.get("seq") {
-            Some(seq) if name == "renew" => json!({"seq": seq}),
+            Some(seq) if name == "renew" => json!({"seq": seq, "until": value["until"].as_str()}),
             _ => value.clone(),
         };
         SlotClaimSpec::deserialize(json!({(name.as_str()): &value})).ok()?;
@@ -148,6 +156,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             uses,
             copies,
             comes_back,
+            is_hold,
         } => {
             let mut operations = still_pending(*attempt);
             let is_rate = !leases.is_empty() && leases.iter().all(|it| it.amount.is_rate());
@@ -157,6 +166,7 @@ pub(super) fn claim_operations(action: &ClaimAction) -> Vec<PatchOperation> {
             let status = json!({
                 "phase": "Granted",
                 "attempt": attempt_number(*attempt),
+                "reason": is_hold.then_some(HOLD_REASON),
                 "grants": leases.iter().map(|lease| claim_grant(lease, *copies)).collect::<Vec<_>>(),
                 "grantedAt": time(*at),
                 "leaseDurationSeconds": terms.map(|it| whole_seconds(it.lease)),
@@ -275,6 +285,34 @@ mod tests {
     }
 
     #[test]
+    fn reads_the_end_of_a_hold_and_tolerates_an_invalid_one() {
+        let until = |until: &str, more: Value| {
+            let mut spec =
+                json!({"slots": [{"limit": "gpu"}], "renew": {"seq": 1, "until": until}});
+            spec.as_object_mut()
+                .unwrap()
+                .extend(more.as_object().cloned().unwrap());
+            let view = read(manifest(spec, Value::Null));
+            (view.claim.unwrap().until, matches!(view.ask, Ask::Wants(_)))
+        };
+        let (valid, end) = ("1970-01-01T01:00:02+01:00", Some(Micros(2_000_000)));
+        assert_eq!(until(valid, json!({})), (end, true));
+        assert_eq!(until(valid, json!({"priority": "high"})), (end, false));
+        let ancient = until("0001-01-01T00:00:00Z", json!({}));
+        assert_eq!(ancient, (Some(Micros(0)), true));
+        for invalid in ["2026-13-45T99:00:00Z", "9999-12-31T23:59:59Z", "soon"] {
+            assert_eq!(until(invalid, json!({})), (Some(Micros::NEVER), true));
+        }
+        for ignored_with in [
+            json!({"podRef": {"name": "p", "uid": "u"}}),
+            json!({"reusable": true}),
+            json!({"kind": "RateLimit"}),
+        ] {
+            assert_eq!(until(valid, ignored_with), (None, true));
+        }
+    }
+
+    #[test]
     fn reads_a_claim_that_waits() {
         let view = read(manifest(
             json!({"slots": [{"limit": "gpu", "slots": 2, "worker": "w1"}, {"limit": "other/db"}],
@@ -325,6 +363,7 @@ mod tests {
             uses: 1,
             copies: 2,
             comes_back: None,
+            is_hold: false,
         });
         let Some(PatchOperation::Add { value, .. }) = operations.last() else {
             panic!("{operations:?}")

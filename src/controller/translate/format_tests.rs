@@ -277,6 +277,7 @@ fn a_claim_is_read_by_the_first_version() {
         renew: Renewal {
             seq: 1,
             time: Some("2026-11-21T10:00:00Z".to_owned()),
+            until: None,
         },
         release: false,
     };
@@ -322,6 +323,7 @@ fn actions() -> Vec<ClaimAction> {
         uses: 100,
         copies,
         comes_back,
+        is_hold: false,
     };
     let decay = Decay {
         slots: 2,

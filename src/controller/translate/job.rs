@@ -207,7 +207,7 @@ pub fn job(wire: JobWire, own_priority: i32, priority_max: Option<i32>) -> Reque
         true => Progress {
             phase: PodPhase::Terminal,
             containers: Containers::AllTerminated,
-            by_pod_gc: false,
+            ..Progress::default()
         },
         false => Progress::default(),
     };

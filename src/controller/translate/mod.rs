@@ -9,6 +9,7 @@ mod limit;
 mod parse_guard;
 mod patch;
 mod pod;
+mod pod_stall;
 mod pod_termination;
 mod pod_wire;
 mod status;

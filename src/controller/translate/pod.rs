@@ -22,7 +22,9 @@ use crate::ledger::{
 /// request above the pod's own.
 pub fn pod(wire: PodWire, priority_max: Option<i32>) -> RequestView {
     let own_priority = wire.spec.priority.unwrap_or(0);
+    let unknown = request::unknown_annotation(&wire.metadata.annotations);
     RequestView {
+        unknown_annotation: unknown.map(|unknown| unknown.to_string().into()),
         gates: gates(&wire.spec.scheduling_gates),
         progress: progress(&wire),
         node: wire
@@ -84,6 +86,7 @@ pub(super) fn from_metadata(
         namespace,
         claim: None,
         job: None,
+        unknown_annotation: None,
     }
 }
 

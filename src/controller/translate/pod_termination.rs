@@ -4,6 +4,7 @@
 //! CEL. Both are tested against the statuses that real kubelets wrote, in `tests/kubelet`.
 
 use super::parse_guard::MetaWire;
+use super::pod_stall::stall;
 use super::pod_wire::{ConditionWire, ContainerStatusWire, PodWire};
 use crate::ledger::{Containers, PodPhase, Progress};
 
@@ -25,6 +26,9 @@ pub(super) fn progress(pod: &PodWire) -> Progress {
         phase,
         containers: containers(pod),
         by_pod_gc,
+        stall: (phase == PodPhase::Live)
+            .then(|| stall(&pod.status))
+            .flatten(),
     }
 }
 
@@ -83,7 +87,7 @@ fn observed_deletion(metadata: &MetaWire, sandbox: &ConditionWire) -> bool {
 }
 
 impl ConditionWire {
-    fn is(&self, kind: &str, status: &str) -> bool {
+    pub(super) fn is(&self, kind: &str, status: &str) -> bool {
         self.kind == kind && self.status == status
     }
 }

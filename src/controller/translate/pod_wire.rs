@@ -96,4 +96,11 @@ pub(crate) struct ContainerStatusWire {
 pub(crate) struct StateWire {
     pub(super) running: Option<IgnoredAny>,
     pub(super) terminated: Option<IgnoredAny>,
+    pub(super) waiting: Option<WaitingWire>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct WaitingWire {
+    pub(super) reason: Option<String>,
 }

@@ -186,6 +186,7 @@ fn a_claim_has_its_names_until_they_are_pruned() {
         uses: 1,
         copies: 1,
         comes_back: None,
+        is_hold: false,
     });
     let Some(PatchOperation::Add { value: status, .. }) = operations.last() else {
         panic!("{operations:?}")

@@ -1,0 +1,247 @@
+//! The history log: one structured line per grant, adoption and release (docs/history.md).
+//!
+//! The driver numbers the lines and passes them through a bounded channel to a dedicated thread, so
+//! a stalled log stream cannot block it. A line that does not fit is dropped and counted, and
+//! leaves a gap in the sequence. The field names are a public interface, pinned by
+//! `tests/it/scenarios/history_lines.rs`.
+
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use k8s_openapi::jiff::Timestamp;
+use tokio::sync::oneshot;
+use tracing::{Level, dispatcher, info, warn};
+
+use super::config::{HISTORY_ALIVE_AFTER, HISTORY_FLUSH_TIMEOUT, HISTORY_LINES_MAX};
+use super::metrics::Metrics;
+use crate::ledger::{
+    Amount, HistoryEntry, Ledger, LimitKey, Micros, Name, Now, ReleaseCause, Tick, Transition,
+    TransitionKind,
+};
+
+/// The tracing target of history lines.
+const TARGET: &str = "sluice::history";
+
+/// One line of the history log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryLine {
+    /// The leader's process ID. A process leads for at most one term.
+    pub leader: Name,
+    /// The number of the line in that term, from 1.
+    pub sequence: u64,
+    /// The contents.
+    pub entry: HistoryEntry,
+}
+
+/// The driver's end of the channel.
+pub(super) struct HistorySender {
+    lines: SyncSender<HistoryLine>,
+    leader: Name,
+    /// The number of lines so far, including dropped ones.
+    sequence: u64,
+    last_line_at: Tick,
+    metrics: Metrics,
+}
+
+impl HistorySender {
+    pub(super) fn new(lines: SyncSender<HistoryLine>, leader: Name, metrics: Metrics) -> Self {
+        Self {
+            lines,
+            leader,
+            sequence: 0,
+            last_line_at: Tick(0),
+            metrics,
+        }
+    }
+
+    /// Sends the entries of one pass, and the markers of the term.
+    pub(super) fn send_pass(&mut self, ledger: &mut Ledger, has_mandate: bool, now: Now) {
+        if self.sequence == 0 && ledger.epoch().is_some() {
+            self.send(HistoryEntry::Started(now.server), now);
+        }
+        for entry in ledger.take_history() {
+            self.send(entry, now);
+        }
+        let is_idle = now.tick.since(self.last_line_at) >= HISTORY_ALIVE_AFTER;
+        if is_idle && has_mandate && ledger.leads() {
+            self.send(HistoryEntry::Alive(now.server), now);
+        }
+    }
+
+    /// Ends the term, if one has started.
+    pub(super) fn stop(mut self, now: Now) {
+        if self.sequence > 0 {
+            self.send(HistoryEntry::Stopped(now.server), now);
+        }
+    }
+
+    fn send(&mut self, entry: HistoryEntry, now: Now) {
+        self.sequence += 1;
+        self.last_line_at = now.tick;
+        let line = HistoryLine {
+            leader: self.leader.clone(),
+            sequence: self.sequence,
+            entry,
+        };
+        if self.lines.try_send(line).is_err() {
+            self.metrics.record_dropped_history_line();
+        }
+    }
+}
+
+/// The thread that logs the lines. It exits when the sender is dropped.
+pub(super) struct HistoryThread {
+    exited: oneshot::Receiver<()>,
+}
+
+impl HistoryThread {
+    /// Starts the thread, unless the log filter disables the history.
+    pub(super) fn start() -> Option<(SyncSender<HistoryLine>, Self)> {
+        if !tracing::event_enabled!(target: TARGET, Level::INFO) {
+            return None;
+        }
+        let (sender, lines) = sync_channel(HISTORY_LINES_MAX);
+        let (running, exited) = oneshot::channel();
+        let subscriber = dispatcher::get_default(Clone::clone);
+        let thread = std::thread::Builder::new().name("history".to_owned());
+        let spawned = thread.spawn(move || {
+            let _subscriber = dispatcher::set_default(&subscriber);
+            for line in lines {
+                log(&line);
+            }
+            drop(running);
+        });
+        if let Err(error) = spawned {
+            warn!(%error, "failed to start the history thread; grants and releases will not be logged");
+            return None;
+        }
+        Some((sender, Self { exited }))
+    }
+
+    /// Waits until the queued lines are logged, for at most [`HISTORY_FLUSH_TIMEOUT`].
+    pub(super) async fn flush(self) {
+        // A warning about a timeout would block on the same stalled stream.
+        let _ = tokio::time::timeout(HISTORY_FLUSH_TIMEOUT, self.exited).await;
+    }
+}
+
+/// Logs a line. Every string is passed as `&str`, which both formats quote and escape. `leader` is
+/// last, so that a truncated line lacks its closing quote.
+fn log(line: &HistoryLine) {
+    let (event, at, limit) = match &line.entry {
+        HistoryEntry::Lease(transition) => return log_transition(transition, line),
+        HistoryEntry::Started(at) => ("started", at, None),
+        HistoryEntry::Alive(at) => ("alive", at, None),
+        HistoryEntry::Stopped(at) => ("stopped", at, None),
+        HistoryEntry::Deleted(at, limit) => ("deleted", at, Some(limit)),
+    };
+    info!(
+        target: TARGET,
+        event,
+        at = format!("{:.3}", timestamp(*at)).as_str(),
+        kind = limit.map(|limit| limit.kind.word()),
+        limit = limit.map(qualified).as_deref(),
+        sequence = line.sequence,
+        leader = line.leader.as_str(),
+    );
+}
+
+fn log_transition(transition: &Transition, line: &HistoryLine) {
+    let (event, cause) = match transition.kind {
+        TransitionKind::Granted => ("granted", None),
+        TransitionKind::Adopted => ("adopted", None),
+        TransitionKind::Released(ReleaseCause::Confirmed) => ("released", Some("confirmed")),
+        TransitionKind::Released(ReleaseCause::Presumed) => ("released", Some("presumed")),
+        TransitionKind::Released(ReleaseCause::Forced) => ("released", Some("forced")),
+    };
+    let lease = &transition.lease;
+    let mode = match lease.amount {
+        Amount::Exclusive => Some("exclusive"),
+        Amount::Shared => Some("shared"),
+        Amount::Slots(_) | Amount::Rate(_) => None,
+    };
+    let names: Vec<&str> = lease.names().iter().map(Name::as_str).collect();
+    info!(
+        target: TARGET,
+        event,
+        at = format!("{:.3}", timestamp(transition.at)).as_str(),
+        kind = transition.limit.kind.word(),
+        limit = qualified(&transition.limit).as_str(),
+        holder = format!("{} {}/{}", lease.kind.word(), lease.namespace, lease.name).as_str(),
+        uid = lease.uid.as_str(),
+        user = transition.user.as_ref().map(Name::as_str),
+        description = transition.description.as_ref().map(Name::as_str),
+        slots = transition.slots(),
+        slot_names = (!names.is_empty()).then(|| names.join(",")).as_deref(),
+        mode,
+        token = lease.token.0,
+        granted_at = format!("{:.0}", timestamp(lease.granted_at)).as_str(),
+        waited_seconds = transition.waited.map(|waited| waited.0 / 1000),
+        cause,
+        capacity = transition.capacity,
+        in_use = transition.in_use,
+        sequence = line.sequence,
+        leader = line.leader.as_str(),
+    );
+}
+
+fn qualified(limit: &LimitKey) -> String {
+    format!("{}/{}", limit.namespace, limit.text())
+}
+
+fn timestamp(at: Micros) -> Timestamp {
+    let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
+    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ledger::{ClaimOptions, Command, Epoch, MemoryBounds, Options};
+
+    fn at(seconds: u64) -> Now {
+        Now {
+            tick: Tick(seconds * 1000),
+            server: Micros(seconds * 1_000_000),
+        }
+    }
+
+    #[test]
+    fn the_log_filter_disables_the_history() {
+        let starts = |filter: &str| {
+            let subscriber = tracing_subscriber::fmt().with_env_filter(filter).finish();
+            tracing::subscriber::with_default(subscriber, || HistoryThread::start().is_some())
+        };
+        assert!(starts("info"));
+        assert!(starts("off,sluice::history=info"));
+        assert!(!starts("info,sluice::history=off"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_channel_drops_lines_and_leaves_a_gap_in_the_sequence() {
+        let mut ledger = Ledger::new(Options {
+            process: "p".into(),
+            events: false,
+            claims: ClaimOptions::default(),
+            memory: MemoryBounds::default(),
+            spares_etcd: false,
+        });
+        let (lines, received) = sync_channel(1);
+        let metrics = Metrics::new();
+        let mut sender = HistorySender::new(lines, "p".into(), metrics.clone());
+        let next = || received.try_recv().ok().map(|it| (it.sequence, it.entry));
+        sender.send_pass(&mut ledger, true, at(100));
+        assert_eq!(next(), None, "a follower logs nothing");
+        ledger.handle(at(101), Command::Lead { epoch: Epoch(1) });
+        for seconds in [101, 160, 161] {
+            sender.send_pass(&mut ledger, true, at(seconds));
+        }
+        assert_eq!(next(), Some((1, HistoryEntry::Started(at(101).server))));
+        sender.send_pass(&mut ledger, false, at(221));
+        sender.send_pass(&mut ledger, true, at(222));
+        assert_eq!(next(), Some((3, HistoryEntry::Alive(at(222).server))));
+        sender.stop(at(223));
+        assert_eq!(next(), Some((4, HistoryEntry::Stopped(at(223).server))));
+        let scraped = metrics.scrape().await;
+        assert!(scraped.contains("sluice_history_lines_dropped_total 1\n"));
+    }
+}
