@@ -88,6 +88,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .metadata.annotations.sluice\.dev/outside
+      name: Outside
+      type: string
     - jsonPath: .spec.slotNames
       name: Names
       priority: 1
@@ -1468,6 +1471,9 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .spec.renew.until
+      name: Until
+      type: string
     - jsonPath: .status.grants[*].slotNames
       name: Names
       priority: 1
@@ -1617,6 +1623,16 @@ spec:
                     description: Time at which the renewal was sent according to the
                       holder's clock, such as `2026-01-31T09:30:00Z`. Informational
                       only.
+                    maxLength: 35
+                    nullable: true
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
+                    type: string
+                  until:
+                    description: 'Time on the API server''s clock at which the holder
+                      gives up its slots, such as `2026-01-31T18:00:00Z`. It only
+                      shortens the lease. If it is set, limits without `leaseDurationSeconds`
+                      allow a lease of 24 hours instead of 1 hour. Ignored with `podRef`,
+                      `reusable` and `kind: RateLimit`.'
                     maxLength: 35
                     nullable: true
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2})$
@@ -2435,7 +2451,7 @@ webhooks:
     - pods
   matchConditions:
   - expression: |-
-      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
+      (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
         || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/')))
       && !(request.namespace in ['kube-system']) && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
         || object.metadata.?annotations.orValue({}).exists(k, (k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
@@ -2853,6 +2869,62 @@ spec:
       'label sluice.dev/session: ' + strings.quote(variables.label.value().size() > 64 ? variables.label.value().substring(0, 64) + '...' : variables.label.value()) + (variables.label.value().find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
       + ' does not match spec.session ' + strings.quote(object.spec.?session.orValue('')) + '; set both to the same value'
 ---
+# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait. The "guard" policy denies
+# these edits, so this policy concerns users with the "bypass" verb, such as cluster administrators. It does not match
+# pods/status, which kubelets update constantly.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: sluice-edit-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: [v1]
+      operations: [UPDATE]
+      resources: [pods]
+  matchConditions:
+  - name: edited-by-an-operator
+    expression: >-
+      has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
+      && !(request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup'])
+      && !(request.namespace in ['kube-system'])
+      && object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+  variables:
+  - name: before
+    expression: oldObject.metadata.?annotations.orValue({})
+  - name: changed
+    expression: >-
+      object.metadata.annotations.filter(k, k.startsWith('sluice')
+        && !(k in variables.before && variables.before[k] == object.metadata.annotations[k]))
+  - name: late
+    expression: >-
+      oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') ? []
+      : variables.changed.filter(k, k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
+  - name: unknown
+    expression: >-
+      variables.changed.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
+  # The denial of the "guard" policy already gives the cause to other users.
+  - name: isDenied
+    expression: >-
+      variables.changed.exists(k, k.startsWith('sluice.dev/')) && !(request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
+        || authorizer.group('sluice.dev').resource('concurrencylimits').check('bypass').allowed())
+  validations:
+  - expression: variables.late.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
+      ? ' has no effect, because the pod already has its slots; create a new pod'
+      : ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it')
+  - expression: variables.unknown.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+---
 # Validates every pod update. This is a single policy because each matching policy adds a fixed cost to a request, and
 # kubelets update pod statuses constantly.
 #
@@ -3037,17 +3109,26 @@ spec:
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
-      ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the Sluice controller may change it')
-      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
+      'annotation ' + variables.deniedAnnotations[0]
+      + (variables.deniedAnnotations[0] in variables.annotations && (variables.deniedAnnotations[0].startsWith('sluice.dev/') ? !(variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(variables.deniedAnnotations[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.deniedAnnotations[0].startsWith('sluice.dev/slot-names.')) : variables.deniedAnnotations[0].matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
+        ? ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+        : variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+          && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in variables.oldAnnotations) && !variables.wasGated
+        ? ' cannot make an existing pod wait: set it in the pod template of the workload, or create a new pod with it'
+        : (variables.deniedAnnotations[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+          ? ': cannot change after the pod has its slots; create a new pod'
+          : ': only the Sluice controller may change it')
+          + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'label ' + variables.deniedLabels[0] + (variables.deniedLabels[0] == 'sluice.dev/worker'
-      ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the Sluice controller may change it')
-      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
+      'label ' + variables.deniedLabels[0]
+      + (variables.deniedLabels[0] in variables.labels && variables.deniedLabels[0] in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']
+        ? ' has no effect: use annotations to request slots and locks'
+        : (variables.deniedLabels[0] == 'sluice.dev/worker'
+          ? ': cannot change after the pod has its slots; create a new pod'
+          : ': only the Sluice controller may change it')
+          + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')
     reason: Forbidden
   # Annotations that were already too large before this policy was installed can still be shrunk incrementally.
   - expression: >-
@@ -3098,15 +3179,31 @@ spec:
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
+      + (variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badSlots[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badSlots[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badSlots[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badSlots[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badSlots[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
+      + (variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badRates[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badRates[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badRates[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badRates[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badRates[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
@@ -3114,9 +3211,16 @@ spec:
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
-      + ' exclusive, and entries must not be empty'
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
+      + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
+        : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
+        ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
+        : (variables.badLocks[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badLocks[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -3312,7 +3416,7 @@ spec:
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
-        || has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice.dev/'))
+        || has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.startsWith('sluice'))
         || has(object.metadata.labels) && object.metadata.labels.exists(k, k.startsWith('sluice.dev/')))
       && !(request.namespace in ['kube-system'])
   variables:
@@ -3333,8 +3437,7 @@ spec:
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest'])
-        && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')))
+      variables.annotations.filter(k, (k.startsWith('sluice.dev/') ? !(k in ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits', 'sluice.dev/timeout', 'sluice.dev/on-timeout', 'sluice.dev/priority', 'sluice.dev/if-missing', 'sluice.dev/only-latest']) && !(k in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || k.startsWith('sluice.dev/slot-names.')) : k.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$')))
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -3368,8 +3471,7 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks,'
-      + ' rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'
@@ -3666,8 +3768,8 @@ spec:
     message: this Job timed out waiting for slots and is being failed; create a new Job
     reason: Forbidden
 ---
-# Warns when a Job's annotations have no effect because another controller starts the Job, when a Job that has its slots
-# is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
+# Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
+# creation, when a Job that has its slots is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -3688,9 +3790,10 @@ spec:
   matchConditions:
   - name: served
     expression: "!(request.namespace in ['kube-system'])"
-  - name: created-or-suspended
+  - name: created-annotated-or-suspended
     expression: >-
       request.operation == 'CREATE'
+      || !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
          && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
   # If the pod template also has a request, that one applies and no warning is needed.
@@ -3698,8 +3801,22 @@ spec:
     expression: >-
       ['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
       && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+  variables:
+  - name: isAnnotatedLate
+    expression: >-
+      request.operation == 'UPDATE'
+      && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in oldObject.metadata.?annotations.orValue({}))
   validations:
-  - expression: request.operation == 'CREATE'
+  - expression: >-
+      !variables.isAnnotatedLate || (object.metadata.?labels[?'sluice.dev/managed'].orValue('') == 'true'
+        && (['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.metadata.?annotations.orValue({}))
+        && !['sluice.dev/slots', 'sluice.dev/locks', 'sluice.dev/rate-limits'].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+        && !('kueue.x-k8s.io/queue-name' in object.metadata.?labels.orValue({}))
+        && !object.metadata.?ownerReferences.orValue([]).exists(o, o.?controller.orValue(false)
+          && !(o.kind == 'CronJob' && o.apiVersion.startsWith('batch/'))))) && object.spec.?suspend.orValue(false)
+    message: >-
+      sluice.dev annotations cannot make an existing Job wait: delete the Job, and create it again with the annotations
+  - expression: request.operation == 'CREATE' || variables.isAnnotatedLate
     message: >-
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job
@@ -3850,15 +3967,31 @@ spec:
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
+      + (variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badSlots[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badSlots[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badSlots[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badSlots[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badSlots[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
+      + (variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badRates[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badRates[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badRates[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badRates[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badRates[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
@@ -3866,9 +3999,16 @@ spec:
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
-      + ' exclusive, and entries must not be empty'
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
+      + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
+        : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
+        ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
+        : (variables.badLocks[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badLocks[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -4152,15 +4292,31 @@ spec:
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
+      + (variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badSlots[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badSlots[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badSlots[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badSlots[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badSlots[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
+      + (variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badRates[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badRates[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badRates[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badRates[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badRates[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
@@ -4168,9 +4324,16 @@ spec:
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
-      + ' exclusive, and entries must not be empty'
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
+      + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
+        : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
+        ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
+        : (variables.badLocks[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badLocks[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -4217,8 +4380,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ((variables.foreign[0] in ['sluice.dev/attempt', 'sluice.dev/granted', 'sluice.dev/tokens', 'sluice.dev/lock-tokens', 'sluice.dev/confirmed-by'] || variables.foreign[0].startsWith('sluice.dev/slot-names.'))
       ? ': only the Sluice controller may write it; remove it from the manifest'
-      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
-      + ' if-missing and only-latest')
+      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || (request.userInfo.username == 'system:serviceaccount:sluice-system:sluice-cleanup'
@@ -4393,15 +4555,31 @@ spec:
   - expression: variables.badSlots.size() == 0
     messageExpression: >-
       'annotation sluice.dev/slots: entry ' + strings.quote(variables.badSlots[0].size() > 64 ? variables.badSlots[0].substring(0, 64) + '...' : variables.badSlots[0]) + (variables.badSlots[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
+      + (variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badSlots[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badSlots[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badSlots[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badSlots[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badSlots[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badSlots[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.badRates.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.badRates[0].size() > 64 ? variables.badRates[0].substring(0, 64) + '...' : variables.badRates[0]) + (variables.badRates[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-      + ' and names are limited to 253 characters'
+      + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
+      + (variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*=') && !variables.badRates[0].matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+        ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+          + (variables.badRates[0].matches('^(cpu|memory|ephemeral-storage)=') ? '; to request a resource of a node, use resources.limits in the container'
+            : variables.badRates[0].matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+        : (variables.badRates[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badRates[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badRates[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: variables.bothWays.size() == 0
     messageExpression: >-
       'annotation sluice.dev/rate-limits: entry ' + strings.quote(variables.bothWays[0].size() > 64 ? variables.bothWays[0].substring(0, 64) + '...' : variables.bothWays[0]) + (variables.bothWays[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
@@ -4409,9 +4587,16 @@ spec:
   - expression: variables.badLocks.size() == 0
     messageExpression: >-
       'annotation sluice.dev/locks: entry ' + strings.quote(variables.badLocks[0].size() > 64 ? variables.badLocks[0].substring(0, 64) + '...' : variables.badLocks[0]) + (variables.badLocks[0].find('[^ -~]') == '' ? '' : ' (contains an invisible or non-ASCII character)')
-      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
-      + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
-      + ' exclusive, and entries must not be empty'
+      + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
+      + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
+        : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
+        ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
+        : (variables.badLocks[0] == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+        : variables.badLocks[0].matches('^[^/=]*[.][^/=]*/')
+        ? 'the part before "/" is not a namespace, which cannot contain "."; to request a resource of a node, use resources.limits in the container'
+        : variables.badLocks[0].matches('^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z0-9]+([-.][a-z0-9]+)*(:[a-z0-9]+([-.][a-z0-9]+)*)*(=|$)')
+        ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+        : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries'))
   - expression: >-
       !('sluice.dev/timeout' in variables.judged)
       || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
@@ -4628,6 +4813,19 @@ metadata:
 spec:
   policyName: sluice-claim
   validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: sluice-edit-hint
+  labels:
+    app.kubernetes.io/name: sluice
+    app.kubernetes.io/instance: sluice
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/part-of: sluice
+spec:
+  policyName: sluice-edit-hint
+  validationActions: [Warn]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -7,6 +7,7 @@
 #                 slots, rate-limits: "[namespace/]key=weight, …"   locks: "[namespace/]key:mode, …"
 #                 timeout: milliseconds
 #   error       refused: the parser's message contains this (the policy must refuse too, in its own words)
+#   advice      rejected: the messages of both the parser and the policy contain this
 #   policy      false: refused, but never reaches the policy (the server itself refuses it, or a policy's
 #               expression cannot see it); such a pod waits with BadAnnotation. Default true.
 #
@@ -39,12 +40,12 @@
 - {annotation: sluice.dev/slots, value: "", error: "is empty"}
 - {annotation: sluice.dev/slots, value: "   ", error: "is empty"}
 - {annotation: sluice.dev/slots, value: ",", error: "entry 1 is empty"}
-- {annotation: sluice.dev/slots, value: "gpu,", error: "entry 2 is empty"}
+- {annotation: sluice.dev/slots, value: "gpu,", error: "entry 2 is empty", advice: "remove the comma"}
 - {annotation: sluice.dev/slots, value: ",gpu", error: "entry 1 is empty"}
 - {annotation: sluice.dev/slots, value: "gpu,,db", error: "entry 2 is empty"}
 - {annotation: sluice.dev/slots, value: "GPU=1", error: "entry \"GPU=1\": 'G' is not allowed"}
 - {annotation: sluice.dev/slots, value: "db=1, gPu", error: "entry \"gPu\": 'P' is not allowed"}
-- {annotation: sluice.dev/slots, value: "gpu_1", error: "'_' is not allowed"}
+- {annotation: sluice.dev/slots, value: "gpu_1", error: "'_' is not allowed", advice: "a-z"}
 - {annotation: sluice.dev/slots, value: "gpu--worker-1", error: "\"gpu--worker-1\""}
 - {annotation: sluice.dev/slots, value: "a..b", error: "between two letters or digits"}
 - {annotation: sluice.dev/slots, value: "a.-b", error: "between two letters or digits"}
@@ -56,7 +57,7 @@
 - {annotation: sluice.dev/slots, value: "gpu::a", error: "a segment of the key is empty"}
 - {annotation: sluice.dev/slots, value: "=1", error: "a segment of the key is empty"}
 - {annotation: sluice.dev/slots, value: "gpu=", error: "entry \"gpu=\": after '='"}
-- {annotation: sluice.dev/slots, value: "gpu=0", error: "from 1 to 1000000"}
+- {annotation: sluice.dev/slots, value: "gpu=0", error: "from 1 to 1000000", advice: "expected a whole number of slots"}
 - {annotation: sluice.dev/slots, value: "gpu=01", error: "without leading zeros"}
 - {annotation: sluice.dev/slots, value: "gpu=-1", error: "after '='"}
 - {annotation: sluice.dev/slots, value: "gpu=+1", error: "after '='"}
@@ -73,6 +74,9 @@
 - {annotation: sluice.dev/slots, value: "a/b/c", error: "'/' is not allowed"}
 - {annotation: sluice.dev/slots, value: "Licences/matlab", error: "\"Licences\" is not a valid namespace"}
 - {annotation: sluice.dev/slots, value: "a.b/matlab", error: "is not a valid namespace"}
+- {annotation: sluice.dev/slots, value: "nvidia.com/gpu=1", error: "\"nvidia.com\" is not a valid namespace", advice: "use resources.limits in the container"}
+- {annotation: sluice.dev/slots, value: "db, cpu=500m", error: "after '='", advice: "use resources.limits in the container"}
+- {annotation: sluice.dev/slots, value: "memory=1Gi", error: "after '='", advice: "use resources.limits in the container"}
 - {annotation: sluice.dev/slots, value: "a:b/matlab", error: "is not a valid namespace"}
 - {annotation: sluice.dev/slots, value: "n", times: 64, end: "/gpu", error: "at most 63 characters"}
 - {annotation: sluice.dev/slots, value: "g", times: 254, error: "too long"}
@@ -111,18 +115,19 @@
 
 # === locks: refused ===
 - {annotation: sluice.dev/locks, value: "", error: "specify at least one lock"}
-- {annotation: sluice.dev/locks, value: "a,", error: "entry 2 is empty"}
+- {annotation: sluice.dev/locks, value: "a,", error: "entry 2 is empty", advice: "remove the comma"}
 - {annotation: sluice.dev/locks, value: "shared", error: "these are modes"}
 - {annotation: sluice.dev/locks, value: "infra/exclusive", error: "these are modes"}
-- {annotation: sluice.dev/locks, value: "a:shared:shared", error: "these are modes"}
+- {annotation: sluice.dev/locks, value: "a:shared:shared", error: "these are modes", advice: "these are modes"}
 - {annotation: sluice.dev/locks, value: "a:exclusive:shared", error: "these are modes"}
 - {annotation: sluice.dev/locks, value: "exclusive:shared", error: "these are modes"}
 - {annotation: sluice.dev/locks, value: ":shared", error: "a segment of the key is empty"}
 - {annotation: sluice.dev/locks, value: "schema:Shared", error: "'S' is not allowed"}
-- {annotation: sluice.dev/locks, value: "schema=1", error: "a lock takes no slot count"}
+- {annotation: sluice.dev/locks, value: "schema=1", error: "a lock takes no slot count", advice: "use the name alone"}
+- {annotation: sluice.dev/locks, value: "amd.com/gpu", error: "is not a valid namespace", advice: "use resources.limits in the container"}
 - {annotation: sluice.dev/locks, value: "schema:shared=1", error: "a lock takes no slot count"}
 - {annotation: sluice.dev/locks, value: "a--b", error: "\"a--b\""}
-- {annotation: sluice.dev/locks, value: "a:", times: 253, end: "a", error: "too long"}
+- {annotation: sluice.dev/locks, value: "a:", times: 253, end: "a", error: "too long", advice: "at most 253 characters"}
 - {annotation: sluice.dev/locks, value: "a,", times: 64, end: "a", error: "has 65 entries"}
 
 # === rate-limits: accepted (each beside sluice.dev/slots: gpu) ===
@@ -142,7 +147,8 @@
 - {annotation: sluice.dev/rate-limits, value: "API=3", error: "entry \"API=3\": 'A' is not allowed"}
 - {annotation: sluice.dev/rate-limits, value: "api=0", error: "from 1 to 1000000"}
 - {annotation: sluice.dev/rate-limits, value: "api=1.5", error: "after '='"}
-- {annotation: sluice.dev/rate-limits, value: "api=3/s", error: "after '='"}
+- {annotation: sluice.dev/rate-limits, value: "api=3/s", error: "after '='", advice: "set the rate in spec.decay of the limit"}
+- {annotation: sluice.dev/rate-limits, value: "nvidia.com/gpu", error: "is not a valid namespace", advice: "use resources.limits in the container"}
 - {annotation: sluice.dev/rate-limits, value: "a/b/c", error: "'/' is not allowed"}
 - {annotation: sluice.dev/rate-limits, value: "a--b", error: "\"a--b\""}
 - {annotation: sluice.dev/rate-limits, value: "a,", times: 64, end: "a", error: "has 65 entries"}

@@ -34,6 +34,7 @@ mod beta;
 mod claims;
 mod collectors;
 mod creation;
+mod edit_hint;
 mod examples;
 mod grammar;
 mod guard;

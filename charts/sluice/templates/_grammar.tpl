@@ -108,6 +108,47 @@ the annotations of this pod exceed {{ include "sluice.grammar.bytesMax" . }} byt
 the Sluice controller's annotations; make them smaller, or move large data to a ConfigMap
 {{- end -}}
 
+{{/* CEL: why an entry's key is invalid, and what to write instead. Argument: a CEL expression for the entry. */}}
+{{- define "sluice.grammar.keyCause" -}}
+({{ . }} == '' ? 'it is empty; remove the comma, or the annotation if it has no entries'
+      : {{ . }}.matches('^[^/=]*[.][^/=]*/')
+      ? 'the part before "/" is not a namespace, which cannot contain "."; {{ include "sluice.grammar.nodeResource" . }}'
+      : {{ . }}.matches('^{{ include "sluice.grammar.key" . }}(=|$)')
+      ? 'it is too long; a name may have at most 253 characters, with each ":" counting as two'
+      : 'use a-z and 0-9, separated by a single "-" or ".", with ":" between segments and "," between entries')
+{{- end -}}
+
+{{/* CEL: like keyCause, for an entry that can have a number of slots. */}}
+{{- define "sluice.grammar.limitCause" -}}
+({{ . }}.matches('^{{ include "sluice.grammar.key" . }}=') && !{{ . }}.matches('^[^=]*=([1-9][0-9]{0,5}|1000000)$')
+      ? 'after "=", expected a whole number of slots from 1 to 1000000, without leading zeros'
+        + ({{ . }}.matches('^(cpu|memory|ephemeral-storage)=') ? '; {{ include "sluice.grammar.nodeResource" . }}'
+          : {{ . }}.matches('=.*/') ? '; set the rate in spec.decay of the limit' : '')
+      : {{ include "sluice.grammar.keyCause" . }})
+{{- end -}}
+
+{{/* Advice that several messages share. */}}
+{{- define "sluice.grammar.nodeResource" -}}
+to request a resource of a node, use resources.limits in the container
+{{- end -}}
+{{- define "sluice.grammar.supported" -}}
+supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority, if-missing and only-latest
+{{- end -}}
+{{- define "sluice.grammar.setAtCreation" -}}
+set it in the pod template of the workload, or create a new pod with it
+{{- end -}}
+
+{{/* CEL: like sluice.hasOurs and at the same cost, but also true for a misspelt prefix such as sluice.io. */}}
+{{- define "sluice.hasSimilar" -}}
+has({{ . }}) && {{ . }}.exists(k, k.startsWith('sluice'))
+{{- end -}}
+
+{{/* CEL: a pod's annotation key resembles one of Sluice's, but has no effect. It must match
+crates/api/src/request/unknown.rs. Argument: a CEL expression for the key. */}}
+{{- define "sluice.isUnknownKey" -}}
+({{ . }}.startsWith('sluice.dev/') ? !({{ . }} in [{{ include "sluice.keys.request" . }}]) && !{{ include "sluice.isControllerKey" . }} : {{ . }}.matches('^sluice([.-][a-z]+)?[/.](slot|lock|rate-limit)s?$'))
+{{- end -}}
+
 {{- define "sluice.grammar.validations" -}}
 - expression: variables.tooLong.size() == 0
   messageExpression: "'annotation ' + variables.tooLong[0] + ': too long; at most 4096 bytes are allowed'"
@@ -121,15 +162,13 @@ the Sluice controller's annotations; make them smaller, or move large data to a 
 - expression: variables.badSlots.size() == 0
   messageExpression: >-
     'annotation sluice.dev/slots: entry ' + {{ include "sluice.grammar.quoted" "variables.badSlots[0]" }}
-    + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab. Use a-z and 0-9,'
-    + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-    + ' and names are limited to 253 characters'
+    + ' is not of the form [namespace/]limit[=slots], such as gpu, db=2 or licences/matlab: '
+    + {{ include "sluice.grammar.limitCause" "variables.badSlots[0]" }}
 - expression: variables.badRates.size() == 0
   messageExpression: >-
     'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.badRates[0]" }}
-    + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api. Use a-z and 0-9,'
-    + ' separated by a single "-" or ".", and ":" between segments. Slots must be 1 to 1000000, entries must not be empty,'
-    + ' and names are limited to 253 characters'
+    + ' is not of the form [namespace/]limit[=slots], such as api=3 or billing/api: '
+    + {{ include "sluice.grammar.limitCause" "variables.badRates[0]" }}
 - expression: variables.bothWays.size() == 0
   messageExpression: >-
     'annotation sluice.dev/rate-limits: entry ' + {{ include "sluice.grammar.quoted" "variables.bothWays[0]" }}
@@ -137,9 +176,11 @@ the Sluice controller's annotations; make them smaller, or move large data to a 
 - expression: variables.badLocks.size() == 0
   messageExpression: >-
     'annotation sluice.dev/locks: entry ' + {{ include "sluice.grammar.quoted" "variables.badLocks[0]" }}
-    + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared. Use a-z and 0-9,'
-    + ' separated by a single "-" or ".", and ":" between segments. A lock takes no slot count and cannot be named shared or'
-    + ' exclusive, and entries must not be empty'
+    + ' is not of the form [namespace/]lock[:shared|:exclusive], such as deploy or infra/schema:shared: '
+    + (variables.badLocks[0].contains('=') ? 'a lock takes no slot count; use the name alone, or append ":shared"'
+      : variables.badLocks[0].matches('(^|/)(shared|exclusive)$|(^|[/:])(shared|exclusive):(shared|exclusive)$')
+      ? 'the last segment of a lock cannot be shared or exclusive: these are modes'
+      : {{ include "sluice.grammar.keyCause" "variables.badLocks[0]" }})
 - expression: >-
     !('sluice.dev/timeout' in variables.judged)
     || (variables.annotations['sluice.dev/timeout'].matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')

@@ -16,8 +16,10 @@ use crate::key::{BadKey, Key, QualifiedKey, quoted};
 use crate::names;
 
 mod problem;
+mod unknown;
 
 pub use problem::{BadAnnotation, Problem};
+pub use unknown::{UnknownAnnotation, unknown_annotation};
 
 /// The maximum size of one annotation in bytes.
 pub const MAX_ANNOTATION_BYTES: usize = 4096;

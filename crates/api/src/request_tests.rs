@@ -16,6 +16,8 @@ struct Case {
     end: String,
     ok: Option<String>,
     error: Option<String>,
+    #[serde(default)]
+    advice: String,
     #[serde(default = "default_true")]
     policy: bool,
 }
@@ -86,7 +88,7 @@ fn the_table_of_cases() {
                     .unwrap_or_else(|| panic!("{case:?} was accepted"))
                     .to_string();
                 assert!(
-                    error.contains(part.as_str()),
+                    error.contains(part.as_str()) && error.contains(&case.advice),
                     "{case:?} has an unexpected error: {error}"
                 );
                 assert!(

@@ -126,10 +126,16 @@ async fn the_webhook_stands_in_for_the_policies() {
         assert_eq!(webhook["objectSelector"], selector, "{name}");
         let served = &webhook["namespaceSelector"]["matchExpressions"][0];
         assert_eq!(served["values"], json!(["a"]), "{name}");
-        assert_eq!(
-            webhook["matchConditions"], spec["matchConditions"],
-            "{name}"
-        );
+        let mut conditions = spec["matchConditions"].clone();
+        if name == "gate" {
+            // A pod with only a misspelt key must not depend on a running controller.
+            let lines = conditions[0]["expression"].as_str().unwrap().lines();
+            let (misspelt, others): (Vec<_>, Vec<_>) =
+                lines.partition(|line| line.contains("k.matches("));
+            assert_eq!(misspelt.len(), 1);
+            conditions[0]["expression"] = others.join("\n").into();
+        }
+        assert_eq!(webhook["matchConditions"], conditions, "{name}");
         assert!(!spec["matchConditions"].as_array().unwrap().is_empty());
         assert_eq!(webhook["failurePolicy"], "Fail");
         let service = &webhook["clientConfig"]["service"];
@@ -179,6 +185,7 @@ async fn the_controller_knows_every_policy() {
             let is_optional = [
                 "sluice-hint",
                 "sluice-claim-hint",
+                "sluice-edit-hint",
                 "sluice-job-hint",
                 "sluice-limit-hint",
                 "sluice-tool-hint",

@@ -2,10 +2,11 @@
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
+use sluice::api::request::unknown_annotation;
 
 use super::plane::{
     GATE, World, annotated, annotation, asking, create_dry, is_gated, must_say, pod, refusal,
-    workload, world,
+    workload, world, world_with_webhook,
 };
 
 by_policy_and_webhook! {
@@ -186,6 +187,35 @@ async fn a_pod_cannot_choose_its_slot_names(world: World) {
 
     let template = workload("Job", "job", &json!({"annotations": {key: "amber"}}));
     must_say("template", world.would_create(&template).await, key);
+}
+
+/// The controller emits an event for exactly the pods that the policy labels.
+#[tokio::test]
+async fn a_pod_with_a_misspelt_key_is_labelled_but_not_gated() {
+    let (world, older) = tokio::join!(world("misspelt"), world_with_webhook("misspelt"));
+    for (key, is_misspelt) in [
+        ("sluice.dev/slot", true),
+        ("sluice.io/slots", true),
+        ("sluice/lock", true),
+        ("sluice.dev.rate-limits", true),
+        ("sluice.dev/priority", false),
+        ("sluice.io/owner", false),
+        ("sluice.example.com/slots", false),
+        ("sluicebox.io/slots", false),
+    ] {
+        let annotations = [(key.to_owned(), "1".to_owned())].into();
+        let reported = unknown_annotation(&annotations);
+        assert_eq!(reported.is_some(), is_misspelt, "{key}");
+        let object = pod("pod", json!({"annotations": annotations}));
+        for (world, is_labelled) in [(&world, is_misspelt), (&older, false)] {
+            let created = create_dry(&world.operator(), &world.namespace, &object).await;
+            let created = created.unwrap();
+            let labels = created.metadata.labels.unwrap_or_default();
+            let has_label = labels.contains_key("sluice.dev/managed");
+            assert_eq!(has_label, is_labelled, "{key}");
+            assert_eq!(created.data["spec"]["schedulingGates"], Value::Null);
+        }
+    }
 }
 
 async fn annotations_that_mean_nothing_are_refused(world: World) {

@@ -31,6 +31,8 @@ pub(super) struct Case {
     end: String,
     pub(super) ok: Option<String>,
     error: Option<String>,
+    #[serde(default)]
+    advice: String,
     #[serde(default = "yes")]
     policy: bool,
 }
@@ -108,7 +110,7 @@ async fn judge(world: &World, case: &Case, policy: &str, object: &Value) -> Resu
         (None, Some(_)) => {
             let sentence = refusal(policy, answer)?;
             let named = sentence.starts_with(&format!("annotation {}: ", case.annotation));
-            if named && sentence.len() < 1000 {
+            if named && sentence.contains(&case.advice) && sentence.len() < 1000 {
                 Ok(())
             } else {
                 Err(format!("says: {sentence}"))

@@ -67,6 +67,10 @@ async fn what_has_no_effect_on_a_pod_is_warned_of() {
             "annotation sluice.dev/slot is unknown and has no effect",
         ),
         (
+            json!({"annotations": {"sluice.io/slots": "gpu"}}),
+            "annotation sluice.io/slots is unknown and has no effect",
+        ),
+        (
             json!({"labels": {"sluice.dev/slots": "gpu"}}),
             "label sluice.dev/slots has no effect: use annotations to request slots and locks",
         ),

@@ -7,6 +7,9 @@
 # A copy of a pod (`kubectl get -o yaml | kubectl replace --force -f -`, `kubectl debug --copy-to`, a restored backup)
 # carries the grant record of the original. That record does not apply to the new pod, so it is removed, along with the
 # original's tokens, slot names and node name. The new pod then waits like any other.
+#
+# A pod with a misspelt annotation key gets the label but no gate, so that the controller observes it and emits an event.
+# The webhook is not called for such a pod, because the pod would be denied while no controller is running.
 apiVersion: admissionregistration.k8s.io/{{ include "sluice.mutates" . }}
 kind: MutatingAdmissionPolicy
 metadata:
@@ -30,11 +33,14 @@ spec:
   # is a copy.
   - name: concerns-sluice
     expression: >-
-      ({{ include "sluice.hasOurs" "object.metadata.annotations" }}
+      ({{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }})
       && {{ include "sluice.serves" . }}
       && ([{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
         || object.metadata.?annotations.orValue({}).exists(k, {{ include "sluice.isControllerKey" "k" }})
+        {{- if not .ForWebhook }}
+        || object.metadata.?annotations.orValue({}).exists(k, {{ include "sluice.isUnknownKey" "k" }})
+        {{- end }}
         || 'sluice.dev/confirm-end' in object.metadata.?finalizers.orValue([]))
       && !('kubernetes.io/config.mirror' in object.metadata.?annotations.orValue({}))
       && (object.spec.?nodeName.orValue('') == '' || 'sluice.dev/granted' in object.metadata.?annotations.orValue({})
@@ -67,11 +73,12 @@ spec:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        !variables.requests ? [] :
-        (has(object.metadata.labels)
+        (!variables.requests && !variables.annotations.exists(k, {{ include "sluice.isUnknownKey" "k" }}) ? []
+         : has(object.metadata.labels)
          ? [JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('sluice.dev/managed'), value: 'true'}]
          : [JSONPatch{op: 'add', path: '/metadata/labels', value: {'sluice.dev/managed': 'true'}}])
-        + (!has(object.spec.schedulingGates)
+        + (!variables.requests ? []
+           : !has(object.spec.schedulingGates)
            ? [JSONPatch{op: 'add', path: '/spec/schedulingGates', value: [{'name': 'sluice.dev/slots'}]}]
            : object.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots') ? []
            : [JSONPatch{op: 'add', path: '/spec/schedulingGates/-', value: {'name': 'sluice.dev/slots'}}])

@@ -110,17 +110,26 @@ spec:
   validations:
   - expression: '!variables.guarded || variables.deniedAnnotations.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'annotation ' + variables.deniedAnnotations[0] + (variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
-      ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the Sluice controller may change it')
-      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
+      'annotation ' + variables.deniedAnnotations[0]
+      + (variables.deniedAnnotations[0] in variables.annotations && {{ include "sluice.isUnknownKey" "variables.deniedAnnotations[0]" }}
+        ? ' is unknown; {{ include "sluice.grammar.supported" . }}'
+        : variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
+          && ![{{ include "sluice.keys.resources" . }}].exists(k, k in variables.oldAnnotations) && !variables.wasGated
+        ? ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}'
+        : (variables.deniedAnnotations[0] in [{{ include "sluice.keys.request" . }}]
+          ? ': cannot change after the pod has its slots; create a new pod'
+          : ': only the Sluice controller may change it')
+          + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')
     reason: Forbidden
   - expression: '!variables.guarded || variables.deniedLabels.size() == 0 || variables.bypasses'
     messageExpression: >-
-      'label ' + variables.deniedLabels[0] + (variables.deniedLabels[0] == 'sluice.dev/worker'
-      ? ': cannot change after the pod has its slots; create a new pod'
-      : ': only the Sluice controller may change it')
-      + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt'
+      'label ' + variables.deniedLabels[0]
+      + (variables.deniedLabels[0] in variables.labels && variables.deniedLabels[0] in [{{ include "sluice.keys.request" . }}]
+        ? ' has no effect: use annotations to request slots and locks'
+        : (variables.deniedLabels[0] == 'sluice.dev/worker'
+          ? ': cannot change after the pod has its slots; create a new pod'
+          : ': only the Sluice controller may change it')
+          + '. Users with the "bypass" verb on concurrencylimits.sluice.dev are exempt')
     reason: Forbidden
   # Annotations that were already too large before this policy was installed can still be shrunk incrementally.
   - expression: >-

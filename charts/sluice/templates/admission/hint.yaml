@@ -31,7 +31,7 @@ spec:
     expression: >-
       !(has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(o, o.?controller.orValue(false)))
       && (request.kind.kind != 'Pod'
-        || {{ include "sluice.hasOurs" "object.metadata.annotations" }}
+        || {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
         || {{ include "sluice.hasOurs" "object.metadata.labels" }})
       && {{ include "sluice.serves" . }}
   variables:
@@ -52,8 +52,7 @@ spec:
     expression: "(variables.kind == 'CronJob' ? 'spec.jobTemplate.' : '') + 'spec.template.metadata.'"
   - name: unknown
     expression: >-
-      variables.annotations.filter(k, k.startsWith('sluice.dev/') && !(k in [{{ include "sluice.keys.request" . }}])
-        && !{{ include "sluice.isControllerKey" "k" }})
+      variables.annotations.filter(k, {{ include "sluice.isUnknownKey" "k" }})
   - name: labelled
     expression: >-
       variables.labels.filter(k, k.startsWith('sluice.dev/') && !(k in ['sluice.dev/managed', 'sluice.dev/worker']))
@@ -87,8 +86,7 @@ spec:
   validations:
   - expression: variables.unknown.size() == 0
     messageExpression: >-
-      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; supported annotations are sluice.dev/slots, locks,'
-      + ' rate-limits, timeout, on-timeout, priority, if-missing and only-latest'
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
   - expression: variables.labelled.size() == 0
     messageExpression: >-
       'label ' + variables.labelled[0] + ' has no effect: use annotations to request slots and locks'

@@ -1,6 +1,6 @@
 {{- if .Values.admission.guards }}
-# Warns when a Job's annotations have no effect because another controller starts the Job, when a Job that has its slots
-# is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
+# Warns when a Job's annotations have no effect because another controller starts the Job, when they are added after its
+# creation, when a Job that has its slots is suspended, and when podReplacementPolicy is not Failed. It denies nothing.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -16,9 +16,10 @@ spec:
       resources: [jobs]
   matchConditions:
   {{- include "sluice.served" . | nindent 2 }}
-  - name: created-or-suspended
+  - name: created-annotated-or-suspended
     expression: >-
       request.operation == 'CREATE'
+      || ![{{ include "sluice.keys.resources" . }}].exists(k, k in oldObject.metadata.?annotations.orValue({}))
       || 'sluice.dev/granted' in oldObject.metadata.?annotations.orValue({})
          && object.spec.?suspend.orValue(false) && !oldObject.spec.?suspend.orValue(false)
   # If the pod template also has a request, that one applies and no warning is needed.
@@ -26,8 +27,17 @@ spec:
     expression: >-
       [{{ include "sluice.keys.resources" . }}].exists(k, k in object.metadata.?annotations.orValue({}))
       && ![{{ include "sluice.keys.resources" . }}].exists(k, k in object.spec.template.?metadata.?annotations.orValue({}))
+  variables:
+  - name: isAnnotatedLate
+    expression: >-
+      request.operation == 'UPDATE'
+      && ![{{ include "sluice.keys.resources" . }}].exists(k, k in oldObject.metadata.?annotations.orValue({}))
   validations:
-  - expression: request.operation == 'CREATE'
+  - expression: >-
+      !variables.isAnnotatedLate || {{ include "sluice.job.managed" "object" }} && object.spec.?suspend.orValue(false)
+    message: >-
+      sluice.dev annotations cannot make an existing Job wait: delete the Job, and create it again with the annotations
+  - expression: request.operation == 'CREATE' || variables.isAnnotatedLate
     message: >-
       this suspends a Job that has its slots: Kubernetes deletes its pods, but the Job keeps the slots until it
       finishes. If the manifest contains "suspend: true", remove that line; Sluice suspends and resumes the Job

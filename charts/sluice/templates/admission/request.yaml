@@ -53,8 +53,7 @@ spec:
     messageExpression: >-
       'annotation ' + variables.foreign[0] + ({{ include "sluice.isControllerKey" "variables.foreign[0]" }}
       ? ': only the Sluice controller may write it; remove it from the manifest'
-      : ' is unknown; supported annotations are sluice.dev/slots, locks, rate-limits, timeout, on-timeout, priority,'
-      + ' if-missing and only-latest')
+      : ' is unknown; {{ include "sluice.grammar.supported" . }}')
   - expression: >-
       !object.metadata.?finalizers.orValue([]).exists(f, f.startsWith('sluice.dev/'))
       || {{ include "sluice.bypasses" . }}

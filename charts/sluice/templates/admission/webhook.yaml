@@ -4,7 +4,7 @@
 {{- $labels := include "sluice.labels" . }}
 {{- /* The rules, namespaces and conditions are taken from the policies, which are rendered here but not installed. */}}
 {{- $values := merge (dict "admission" (dict "policy" "enabled")) (deepCopy .Values) }}
-{{- $policies := dict "Values" $values "Release" .Release "Chart" .Chart "Capabilities" .Capabilities "Template" .Template }}
+{{- $policies := dict "Values" $values "Release" .Release "Chart" .Chart "Capabilities" .Capabilities "Template" .Template "ForWebhook" true }}
 # Fallback for clusters without mutating admission policies: the same objects are sent to the controller, which responds
 # with the same mutations. API servers evaluate the match conditions before calling the webhook, so pods without
 # sluice.dev annotations can be created while no controller is running. Annotated pods are denied during that time, and

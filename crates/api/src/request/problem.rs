@@ -53,7 +53,8 @@ pub enum Problem {
     },
     /// An entry has an invalid number of slots.
     #[error(
-        "entry {entry}: after '=', expected a whole number of slots from 1 to {MAX_WEIGHT}, without leading zeros"
+        "entry {entry}: after '=', expected a whole number of slots from 1 to {MAX_WEIGHT}, without leading zeros{}",
+        weight_advice(entry)
     )]
     Weight {
         /// The entry, quoted.
@@ -105,4 +106,15 @@ pub enum Problem {
         /// The value, quoted.
         value: String,
     },
+}
+
+/// Returns advice for a quoted entry whose amount is a rate or a quantity of a node's resource.
+fn weight_advice(entry: &str) -> &'static str {
+    match entry.trim_start_matches('"').split_once('=') {
+        Some(("cpu" | "memory" | "ephemeral-storage", _)) => {
+            "; to request a resource of a node, use resources.limits in the container"
+        }
+        Some((_, amount)) if amount.contains('/') => "; set the rate in spec.decay of the limit",
+        _ => "",
+    }
 }

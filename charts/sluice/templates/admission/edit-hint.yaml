@@ -1,0 +1,61 @@
+{{- if .Values.admission.guards }}
+# Warns when an annotation is added to an existing pod or changed, and cannot make that pod wait. The "guard" policy denies
+# these edits, so this policy concerns users with the "bypass" verb, such as cluster administrators. It does not match
+# pods/status, which kubelets update constantly.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ include "sluice.fullname" . }}-edit-hint
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: [v1]
+      operations: [UPDATE]
+      resources: [pods]
+  matchConditions:
+  - name: edited-by-an-operator
+    expression: >-
+      {{ include "sluice.hasSimilar" "object.metadata.annotations" }}
+      && !({{ include "sluice.ourAccounts" . }})
+      && {{ include "sluice.serves" . }}
+      && object.metadata.annotations != oldObject.metadata.?annotations.orValue({})
+  variables:
+  - name: before
+    expression: oldObject.metadata.?annotations.orValue({})
+  - name: changed
+    expression: >-
+      object.metadata.annotations.filter(k, k.startsWith('sluice')
+        && !(k in variables.before && variables.before[k] == object.metadata.annotations[k]))
+  - name: late
+    expression: >-
+      oldObject.spec.?schedulingGates.orValue([]).exists(g, g.name == 'sluice.dev/slots') ? []
+      : variables.changed.filter(k, k in [{{ include "sluice.keys.request" . }}])
+  - name: unknown
+    expression: >-
+      variables.changed.filter(k, {{ include "sluice.isUnknownKey" "k" }})
+  # The denial of the "guard" policy already gives the cause to other users.
+  - name: isDenied
+    expression: >-
+      variables.changed.exists(k, k.startsWith('sluice.dev/')) && !{{ include "sluice.bypasses" . }}
+  validations:
+  - expression: variables.late.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.late[0] + ('sluice.dev/granted' in variables.before
+      ? ' has no effect, because the pod already has its slots; create a new pod'
+      : ' cannot make an existing pod wait: {{ include "sluice.grammar.setAtCreation" . }}')
+  - expression: variables.unknown.size() == 0 || variables.isDenied
+    messageExpression: >-
+      'annotation ' + variables.unknown[0] + ' is unknown and has no effect; {{ include "sluice.grammar.supported" . }}'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ include "sluice.fullname" . }}-edit-hint
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  policyName: {{ include "sluice.fullname" . }}-edit-hint
+  validationActions: [Warn]
+{{- end }}

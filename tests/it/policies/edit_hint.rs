@@ -1,0 +1,76 @@
+//! Tests edits that cannot make an existing pod or Job wait: an operator gets a warning, and other
+//! users get a denial with the same cause.
+
+use serde_json::json;
+
+use super::plane::{World, annotated, labelled, must_say, pod, workload};
+use crate::chart::helm::eventually;
+
+by_policy_and_webhook! {
+    late_annotations_are_reported,
+}
+
+const LATE: &str =
+    "annotation sluice.dev/slots cannot make an existing pod wait: set it in the pod template";
+
+/// Annotates an object in a dry run as `user`, and returns kubectl's standard error.
+fn annotate(world: &World, user: &str, object: &str, annotation: &str) -> String {
+    let arguments = ["annotate", object, annotation, "--as", user];
+    let mut kubectl = world.plane.kubectl(&arguments).unwrap();
+    kubectl.args(["--overwrite", "--dry-run=server", "-n", &world.namespace]);
+    String::from_utf8(kubectl.output().unwrap().stderr).unwrap()
+}
+
+async fn late_annotations_are_reported(world: World) {
+    let dev = world.dev();
+    let mut owned = pod("plain", json!({}));
+    owned["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": "Owner",
+        "name": "owner", "uid": "1", "controller": true}]);
+    for object in [owned, workload("Job", "plain", &json!({}))] {
+        world.create(&dev, &object).await.unwrap();
+    }
+    world.opened("granted").await;
+    world.waiting("waiting").await;
+
+    let unknown = "is unknown and has no effect; supported";
+    for (object, annotation, warning) in [
+        ("pod/plain", "sluice.dev/slots=db", LATE),
+        (
+            "pod/granted",
+            "sluice.dev/slots=db",
+            "already has its slots",
+        ),
+        ("pod/waiting", "sluice.dev/timout=1h", unknown),
+        ("pod/plain", "sluice.io/slots=db", unknown),
+        ("job/plain", "sluice.dev/slots=db", "an existing Job wait"),
+    ] {
+        eventually(warning, async || {
+            let stderr = annotate(&world, "operator", object, annotation);
+            let is_only_warning = stderr.starts_with("Warning:") && stderr.lines().count() == 1;
+            let is_expected = is_only_warning && stderr.contains(warning);
+            is_expected.then_some(()).ok_or(stderr)
+        })
+        .await;
+    }
+    for (object, annotation) in [
+        ("pod/waiting", "sluice.dev/slots=db"),
+        ("pod/granted", "example.com/note=x"),
+        ("job/plain", "example.com/note=x"),
+    ] {
+        let stderr = annotate(&world, "operator", object, annotation);
+        assert_eq!(stderr, "", "{object} {annotation}");
+    }
+
+    let denied = annotate(&world, "dev", "pod/plain", "sluice.dev/slots=db");
+    assert_eq!(denied.matches(LATE).count(), 1, "{denied}");
+    assert!(denied.contains("Forbidden"), "{denied}");
+    for (edit, cause) in [
+        (
+            annotated("sluice.dev/timout", "1h"),
+            "is unknown; supported",
+        ),
+        (labelled("sluice.dev/slots", "db"), "use annotations"),
+    ] {
+        must_say("guard", world.edit(&dev, "waiting", &edit).await, cause);
+    }
+}
