@@ -63,3 +63,19 @@ async fn an_annotation_lowers_the_priority_and_raises_it_no_further_than_allowed
     assert_eq!(turns(&world).await, expected);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_blocked_pod_reserves_immediately_against_lower_priority() {
+    let world = World::with_limit("priority-reserves", "gpu", 2).await;
+    world.holder("holder", "gpu").await;
+    world.pod("large").slots("gpu=2").create().await;
+    let low = world.pod("low").slots("gpu");
+    low.annotation("sluice.dev/priority", "-10").create().await;
+    world.waiting("gpu", 2).await;
+    let why = world.sluice("why large");
+    let overtaking = "smaller requests of the same priority can overtake it until";
+    assert!(why.contains(overtaking), "{why}");
+    world.holder("equal", "gpu").await;
+    assert_eq!(turns(&world).await, ["holder", "equal", "large", "low"]);
+    world.finish().await;
+}

@@ -11,14 +11,17 @@ async fn a_pod_fails_when_its_time_is_over() {
     let pod = world.failed("b").await;
     let status = pod.status.as_ref().unwrap();
     assert_eq!(status.reason.as_deref(), Some("SlotTimeout"));
-    assert!(
-        status
-            .message
-            .as_deref()
-            .unwrap()
-            .contains("sluice.dev/timeout"),
-        "{status:?}"
-    );
+    let message = world.event("b", "SlotTimeout").await;
+    assert_eq!(status.message.as_ref(), Some(&message));
+    for part in [
+        "(sluice.dev/timeout); the pod fails: limit ",
+        "gpu is full",
+        "held in this namespace by a",
+    ] {
+        assert!(message.contains(part), "{part:?} is missing: {message}");
+    }
+    let warnings = world.kubectl("get events --field-selector=type=Warning,involvedObject.name=b");
+    assert!(warnings.contains("SlotTimeout"), "{warnings}");
     assert_eq!(pod.annotation("sluice.dev/attempt"), Some("timed-out"));
     // `kubectl get` does not show the pod as one that waits.
     let list = world.kubectl("get pod b --no-headers");

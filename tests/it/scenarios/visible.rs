@@ -1,7 +1,7 @@
 //! Tests observability: events, `kubectl get` columns and metrics.
 
 use k8s_openapi::api::core::v1::Event;
-use kube::api::ListParams;
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
@@ -87,6 +87,26 @@ async fn a_claim_says_itself_why_it_waits() {
 }
 
 #[tokio::test]
+async fn an_event_names_a_stuck_holder_and_the_description_of_a_claim() {
+    let world = World::with_limit("told-holders", "gpu", 2).await;
+    let claim = world.claim("claim-z6tg").slots("gpu", 1);
+    claim.with("holder", "nightly export").create().await;
+    world.claim_granted("claim-z6tg").await;
+    world.holder("web", "gpu").await;
+    let mut web = serde_json::to_value(world.running("web").await).unwrap();
+    let mut container = web["status"]["containerStatuses"][0].take();
+    container["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+    let crashed = Patch::Merge(json!({"status": {"containerStatuses": [container]}}));
+    let (pods, params) = (world.pods(), PatchParams::default());
+    pods.patch_status("web", &params, &crashed).await.unwrap();
+    world.pod("waiter").slots("gpu").create().await;
+    let message = world.event("waiter", "WaitingForSlots").await;
+    let holders = r#"held in this namespace by web (stuck: CrashLoopBackOff), "nightly export""#;
+    assert!(message.ends_with(holders), "{message}");
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn a_pod_of_the_longest_name_is_told_as_well() {
     let world = World::with_limit("told-long", "gpu", 0).await;
     let name = "a".repeat(253);
@@ -139,7 +159,7 @@ async fn kubectl_get_shows_the_numbers() {
         .await;
     world.pod("alone").locks("door").create().await;
     // The fourth pod asks for the limit and the lock, and waits for the limit.
-    let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE
+    let expected = "NAME SLOTS IN-USE WAITING MODE READY AGE OUTSIDE
         concurrencylimit.sluice.dev/gpu 3 3 1 Active True
         NAME IN-USE WAITING MODE READY AGE
         lock.sluice.dev/door 3 1 Active True";

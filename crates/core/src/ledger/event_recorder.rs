@@ -1,8 +1,9 @@
 //! Emits Kubernetes events, with rate limiting and deduplication. Events never delay a grant.
 //!
-//! A waiting pod gets an event after two seconds, and another only when the cause changes. One
-//! token bucket limits all events. Suppressed events are summarised in an event on the limit. The
-//! messages are in `messages/events.rs` and are formatted only for events that are emitted.
+//! A waiting pod gets an event after two seconds, and another only when the cause changes, a holder
+//! gets stuck or recovers, or the end of a hold moves. One token bucket limits all events.
+//! Suppressed events are summarised in an event on the limit. The messages are in
+//! `messages/events.rs` and are formatted only for events that are emitted.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,10 @@ use crate::messages::{Cause, EventMessage};
 
 /// Maximum length of an event note, in bytes. The API server rejects notes over 1 kB.
 const NOTE_BYTES_MAX: usize = 1_000;
+/// Tokens that an event about a waiting request leaves for other events.
+const RESERVED_FROM_WAITS: u64 = 1;
+/// Tokens that an update about holders leaves, so that it never displaces a request's first event.
+const RESERVED_FROM_UPDATES: u64 = EVENTS_BURST / 2;
 
 /// Rate-limiting state for events.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -48,11 +53,10 @@ impl TokenBucket {
         level >= 1000
     }
 
-    /// Returns whether a token is available for an event about a single request. The last token is
-    /// reserved for other events.
-    fn has_spare_token(&self, now: Tick) -> bool {
+    /// Returns whether a token is available beyond the last `reserved` ones.
+    fn has_spare_token(&self, reserved: u64, now: Tick) -> bool {
         let mut copy = self.clone();
-        copy.take(now) && copy.take(now)
+        (0..=reserved).all(|_| copy.take(now))
     }
 }
 
@@ -107,8 +111,8 @@ impl Ledger {
         }
     }
 
-    /// Emits an event that reports why a request is waiting, unless that cause was already
-    /// reported.
+    /// Emits an event that reports why a request is waiting, unless that cause and the state of
+    /// the holders were already reported.
     pub(super) fn emit_wait_event(&mut self, uid: &Uid) {
         let now = self.context.now.tick;
         let Some(request) = self.requests.get(uid) else {
@@ -133,28 +137,47 @@ impl Ledger {
         if request.is_abort_stuck(now).is_some() {
             return;
         }
-        if cause == Cause::RequestDeleting || reported.is_some_and(|it| is_redundant(it, &cause)) {
+        if cause == Cause::RequestDeleting {
             return;
         }
-        // A request without a shape is not in any queue, so it is excluded from the summary of the
-        // limit it names.
-        let waits_for = state.shape().and(cause.limit()).cloned();
-        let has_token = self.event_recorder.bucket.has_spare_token(now);
-        if has_token {
+        let bucket = &self.event_recorder.bucket;
+        if reported.is_some_and(|it| is_redundant(it, &cause)) {
             let namespace = &request.view().namespace;
-            let reserver = self.reserver(request, &cause);
-            let note = self
-                .context
-                .explain_among(state, namespace, &cause, true, reserver);
-            if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), note.text.clone())) {
-                self.with_request(uid, |request, context, actions| {
-                    request.explain(cause.reason(), &note, context, actions);
-                    request.set_reported_cause(cause);
-                });
-                return;
+            let notices = || self.context.holders(&cause, namespace).notices();
+            if !is_transient(&cause)
+                && bucket.has_spare_token(RESERVED_FROM_UPDATES, now)
+                && request.has_new_notices(now, notices)
+            {
+                self.report_wait(uid, cause, true);
             }
+        } else if bucket.has_spare_token(RESERVED_FROM_WAITS, now) {
+            self.report_wait(uid, cause, false);
+        } else {
+            // A request without a shape is not in any queue, so it is excluded from the summary of
+            // the limit it names.
+            self.record_suppressed(state.shape().and(cause.limit()).cloned());
         }
-        self.record_suppressed(waits_for);
+    }
+
+    /// Reports why a request is waiting, in an event and in a claim's status. `is_update` is whether
+    /// only the state of the holders has changed.
+    fn report_wait(&mut self, uid: &Uid, cause: Cause, is_update: bool) {
+        let Some(request) = self.requests.get(uid) else {
+            return;
+        };
+        let (state, namespace) = (request.queue_state(), &request.view().namespace);
+        let notices = self.context.holders(&cause, namespace).notices();
+        let reserver = self.reserver(request, &cause);
+        let note = self
+            .context
+            .explain_among(state, namespace, &cause, true, reserver);
+        if self.emit_for_request(uid, EventMessage::Waiting(cause.clone(), note.text.clone())) {
+            self.with_request(uid, |request, context, actions| {
+                request.explain(cause.reason(), &note, context, actions);
+                request.set_reported_cause(cause);
+                request.record_notices(notices, is_update, context.now.tick);
+            });
+        }
     }
 
     /// Counts a suppressed event towards the summary of its limit.
@@ -210,9 +233,11 @@ impl Ledger {
 /// still waiting for capacity.
 fn is_redundant(reported: &Cause, current: &Cause) -> bool {
     let is_capacity = |cause: &Cause| matches!(cause, Cause::NoRoom(_) | Cause::Reserved(_));
-    reported == current
-        || matches!(current, Cause::Unsettled | Cause::NotCounted(_))
-        || (is_capacity(reported) && is_capacity(current))
+    reported == current || is_transient(current) || (is_capacity(reported) && is_capacity(current))
+}
+
+fn is_transient(cause: &Cause) -> bool {
+    matches!(cause, Cause::Unsettled | Cause::NotCounted(_))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::data::{
     Admits, Amount, Ask, End, LimitKey, LimitState, Micros, Name, NamedSlot, RequestPatch, Uid,
     Units,
 };
-use crate::messages::{Cause, Reason, RequestPhase, RequestStatus};
+use crate::messages::{Cause, Overtaking, Reason, RequestPhase, RequestStatus, request_name};
 use crate::queue::{QueueState, ShapeId, SortKey};
 use crate::request::{PhaseKind, Request, Uncounted};
 pub use results::{BlockedRequests, LimitSummary, RequestState, Wait, Waiter};
@@ -269,7 +269,7 @@ impl Ledger {
     }
 
     /// Returns the user-facing status of a request, or `None` if it is not tracked. Events and
-    /// claim statuses report the same text.
+    /// claim statuses report the same text, except for [`overtaking`](Self::overtaking).
     ///
     /// `knows_all` returns whether this ledger tracks all requests for a limit. The message
     /// includes the queue position only if it does.
@@ -281,9 +281,13 @@ impl Ledger {
                 let (state, namespace) = (request.queue_state(), &request.view().namespace);
                 let knows_all = cause.limit().is_none_or(knows_all);
                 let reserver = self.reserver(request, &cause).filter(|_| knows_all);
-                let message = self
+                let mut message = self
                     .context
                     .explain_among(state, namespace, &cause, knows_all, reserver);
+                if let Some(overtaking) = self.context.overtaking(state) {
+                    message.summary.get_or_insert_with(|| message.text.clone());
+                    message.text.push_str(&format!("; {overtaking}"));
+                }
                 RequestStatus::waiting(&cause, message)
             }
             RequestState::Granting => RequestStatus::in_phase(
@@ -298,6 +302,13 @@ impl Ledger {
                 RequestStatus::in_phase(RequestPhase::Held, "the requested slots have been granted")
             }
         })
+    }
+
+    /// Returns which later requests can overtake a waiting request and until when, or `None` if none
+    /// can. Replacement pods of a service, which bypass every reservation, are not reported.
+    pub fn overtaking(&self, uid: &Uid) -> Option<Overtaking> {
+        let request = self.requests.get(uid)?;
+        self.context.overtaking(request.queue_state())
     }
 
     /// Returns the current number of requests ahead of a queued request, in the queue of the limit
@@ -329,14 +340,12 @@ impl Ledger {
         if first.namespace != request.view().namespace {
             return Some("a request in another namespace".to_owned());
         }
-        let (kind, name) = (first.kind().word(), &first.name);
+        let name = request_name(first);
         Some(match shape.demand.get(key) {
             Some(Amount::Slots(slots) | Amount::Rate(slots)) => {
-                format!("{kind} {name}, which requested {slots}")
+                format!("{name}, which requested {slots}")
             }
-            Some(Amount::Shared | Amount::Exclusive) | None => {
-                format!("{kind} {name}")
-            }
+            Some(Amount::Shared | Amount::Exclusive) | None => name,
         })
     }
 
@@ -364,7 +373,7 @@ impl Ledger {
         match request.queue_state() {
             QueueState::Queued(id, _) => {
                 let shape = self.context.queues.shape(*id);
-                shape.is_some_and(|shape| !self.context.never_fits(shape))
+                shape.is_some_and(|shape| self.context.has_position(shape))
             }
             QueueState::Granting(_) => true,
             QueueState::NotWaiting | QueueState::Unresolvable(_) | QueueState::Ineligible(..) => {

@@ -19,7 +19,7 @@ pub enum Cause {
     Unsettled,
     /// The limit is full.
     NoRoom(LimitKey),
-    /// The limit has free slots, but they are reserved for an earlier request.
+    /// The limit has free slots, but they are reserved for a request that precedes this one.
     Reserved(LimitKey),
     /// The limit does not exist.
     NotFound(LimitKey),
@@ -189,7 +189,7 @@ impl Cause {
                 LimitKind::Lock => format!("{limit} is held"),
             },
             Self::Reserved(limit) => {
-                format!("capacity in {limit} is reserved for an earlier request")
+                format!("capacity in {limit} is reserved for another request")
             }
             Self::NotFound(limit) => match limit.meant_as_slots() {
                 Some(meant) => format!("{limit} does not exist; {meant}"),

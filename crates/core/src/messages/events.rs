@@ -17,13 +17,14 @@ pub(crate) enum EventMessage {
     Granted(HolderKind, u64),
     /// A request timed out, with this message.
     TimedOut(String),
-    /// A Job fails without running a pod. Its own condition only reports an exceeded deadline, so
-    /// this event supplies the cause.
+    /// A pod or Job fails without running, because it timed out or was superseded.
     GaveUp(Cause, String),
     /// The API server rejected the patch that raises an attempt, with this message.
     AbortRefused(String),
     /// The request was edited after its grant, which has no effect.
     EditedTooLate,
+    /// A pod has an annotation key that resembles one of Sluice's, as this message explains.
+    UnknownAnnotation(String),
     /// A Job that holds slots is suspended.
     Suspended,
     /// A Job that holds slots has no pods.
@@ -69,6 +70,7 @@ impl EventMessage {
             Self::TimedOut(_) => ("SlotTimeout", true),
             Self::AbortRefused(_) => ("AbortRefused", true),
             Self::EditedTooLate => ("RequestSettled", true),
+            Self::UnknownAnnotation(_) => ("UnknownAnnotation", true),
             Self::Suspended => ("SlotsKept", true),
             Self::NoPods => ("NoPods", true),
             Self::FailRefused(_) => ("FailRefused", true),
@@ -87,7 +89,7 @@ impl EventMessage {
     /// Returns the event's message.
     pub(crate) fn note(self) -> String {
         match self {
-            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) => note,
+            Self::Waiting(_, note) | Self::TimedOut(note) | Self::GaveUp(_, note) | Self::UnknownAnnotation(note) => note,
             Self::ManyWaiting(key, waiting) => format!(
                 "{waiting} pods and claims are waiting for {key}; events for some of them were suppressed"
             ),

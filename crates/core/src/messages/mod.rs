@@ -6,9 +6,12 @@
 mod cause;
 mod conditions;
 mod events;
+mod holders;
 mod named_slots;
+mod overtaking;
 mod reason;
 mod request_status;
+mod text;
 mod waiting;
 
 pub use cause::Cause;
@@ -16,7 +19,9 @@ pub(crate) use conditions::{
     ConditionInputs, Conditions, Quarantine, SATURATED, describe, describe_quarantine,
 };
 pub(crate) use events::EventMessage;
+pub(crate) use holders::{HolderDetails, HolderNotice, Holders, request_name};
 pub(crate) use named_slots::{NameConflict, names_suffix};
+pub use overtaking::{Overtakers, Overtaking};
 pub use reason::{Reason, RequestPhase};
 pub use request_status::{
     NO_PODS, RequestStatus, is_met_by_controllers, is_missing, lacks_room, unread,

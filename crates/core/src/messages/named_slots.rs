@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::text::quoted;
 use crate::data::bounds::{PAUSE_REASON_BYTES_MAX, PAUSED_NAMES_LISTED_MAX};
 use crate::data::{Lease, LimitSpec, Name, Units};
 
@@ -68,16 +69,5 @@ fn paused_name(name: &Name, reason: &str) -> String {
     if reason.is_empty() {
         return name.to_string();
     }
-    let mut quoted = String::new();
-    for character in reason.chars() {
-        if quoted.len() >= PAUSE_REASON_BYTES_MAX {
-            quoted.push_str("...");
-            break;
-        }
-        match character {
-            '\'' => quoted.push(character),
-            _ => quoted.extend(character.escape_debug()),
-        }
-    }
-    format!("{name} (\"{quoted}\")")
+    format!("{name} ({})", quoted(reason, PAUSE_REASON_BYTES_MAX))
 }

@@ -37,7 +37,7 @@ reasons! {
     Pending,
     /// The limit has too few free slots, or the lock is held.
     WaitingForSlots,
-    /// The free slots are reserved for an earlier request.
+    /// The free slots are reserved for a request that is older or has a higher priority.
     SlotsReserved,
     /// The limit does not exist.
     LimitNotFound,

@@ -7,14 +7,11 @@ use super::Cause;
 use super::cause::REQUEST_FEWER;
 use crate::data::bounds::AHEAD_COUNTED_MAX;
 use crate::data::{
-    Amount, Decay, ExternalUsage, HolderKind, Lease, LimitKey, LimitKind, LimitState, Micros, Name,
-    Span, Units,
+    Decay, ExternalUsage, HolderKind, LimitKey, LimitKind, LimitState, Micros, Span, Units,
 };
 
 /// The suffix that follows the queue position.
 const AHEAD: &str = " ahead";
-/// The maximum number of holders listed in one message.
-const HOLDERS_LISTED_MAX: usize = 3;
 
 /// The requests ahead of another in a limit's queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -49,8 +46,6 @@ pub(crate) struct WaitContext<'a> {
     pub(crate) reserver: Option<String>,
     /// Units held by the request's namespace, if fair sharing decides the order.
     pub(crate) own: Option<Units>,
-    /// The request's namespace. Holders in other namespaces are never named.
-    pub(crate) namespace: &'a Name,
 }
 
 /// An explanation of why a request is waiting.
@@ -102,15 +97,6 @@ pub(crate) fn explain(cause: &Cause, context: &WaitContext<'_>) -> WaitMessage {
                 ", {hold_fewer} of them from namespaces that hold fewer slots"
             ));
         }
-    }
-    let holders = context
-        .status
-        .map_or_else(Vec::new, |status| holders_in(status, context.namespace));
-    if !holders.is_empty() {
-        text.push_str(&format!(
-            "; held in this namespace by {}",
-            holders.join(", ")
-        ));
     }
     WaitMessage {
         text,
@@ -230,7 +216,7 @@ fn reserved(cause: &Cause, context: &WaitContext<'_>) -> String {
     }
 }
 
-/// Returns the message for a request that timed out. For a claim, `why` is the cause of the wait.
+/// Returns the message for a request that timed out. `why` is the cause of the wait.
 pub(crate) fn timed_out(
     kind: HolderKind,
     waited: Span,
@@ -250,7 +236,8 @@ pub(crate) fn timed_out(
                 "pod"
             };
             let after = if gives_up { "fails" } else { "keeps waiting" };
-            format!("no slots within {waited} s (sluice.dev/timeout); the {word} {after}")
+            let why = why.map_or_else(String::new, |why| format!(": {why}"));
+            format!("no slots within {waited} s (sluice.dev/timeout); the {word} {after}{why}")
         }
     }
 }
@@ -262,37 +249,6 @@ fn format_period(period: Span) -> String {
         60 => "per minute".to_owned(),
         3600 => "per hour".to_owned(),
         seconds => format!("every {seconds} s"),
-    }
-}
-
-fn holders_in(status: &LimitState, namespace: &Name) -> Vec<String> {
-    let same: Vec<&Lease> = status
-        .entries()
-        .filter(|lease| lease.namespace == *namespace)
-        .filter(|lease| !lease.amount.is_rate())
-        .collect();
-    let named = same.iter().take(HOLDERS_LISTED_MAX);
-    let mut names: Vec<String> = named
-        .map(|lease| match lease.amount {
-            Amount::Slots(1) | Amount::Exclusive => holder_name(lease),
-            Amount::Slots(slots) | Amount::Rate(slots) => {
-                format!("{} ({slots})", holder_name(lease))
-            }
-            Amount::Shared => format!("{} (shared)", holder_name(lease)),
-        })
-        .collect();
-    if same.len() > HOLDERS_LISTED_MAX {
-        let more = same.len().saturating_sub(HOLDERS_LISTED_MAX);
-        names.push(format!("{more} more"));
-    }
-    names
-}
-
-/// Returns the holder's name as `sluice why` accepts it: a bare name is a pod or claim.
-fn holder_name(lease: &Lease) -> String {
-    match lease.kind {
-        HolderKind::Job => format!("job/{}", lease.name),
-        HolderKind::Pod | HolderKind::Claim => lease.name.to_string(),
     }
 }
 
@@ -337,7 +293,6 @@ mod tests {
                     hold_fewer: requests / 2,
                 }),
                 own: ahead.filter(|it| *it > 0).map(|_| 1),
-                namespace: &"a".into(),
             };
             let message = explain(&Cause::NoRoom(limit.clone()), &context);
             let expected = ahead.and_then(|ahead| u32::try_from(ahead).ok());

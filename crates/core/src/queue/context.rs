@@ -1,8 +1,11 @@
 //! The shared state that decisions about requests may read. Only the ledger (`ledger/`) modifies
 //! it.
 
-use crate::data::{ClaimOptions, LimitKey, Micros, Name, NamespaceLabels, Now};
+use std::collections::BTreeMap;
+
+use crate::data::{ClaimOptions, LimitKey, Micros, Name, NamespaceLabels, Now, Uid};
 use crate::limit::{Limit, Limits};
+use crate::messages::HolderDetails;
 
 use super::{OnlyLatestIndex, PooledClaims, Queues, ReplacementCredits};
 
@@ -21,6 +24,8 @@ pub(crate) struct Context {
     pub(crate) replacement_credits: ReplacementCredits,
     /// Requests that use `sluice.dev/only-latest`.
     pub(crate) only_latest: OnlyLatestIndex,
+    /// Descriptions, problems and end times of holders. Used only in messages.
+    pub(crate) holder_details: BTreeMap<Uid, HolderDetails>,
     pub(crate) namespaces: NamespaceLabels,
     /// Options that apply to all claims.
     pub(crate) claims: ClaimOptions,

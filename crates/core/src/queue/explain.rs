@@ -9,8 +9,8 @@ use crate::data::bounds::REQUEST_NAMES_MAX;
 use crate::data::{Amount, LimitKey, Mode, Name, Uid, Units, is_misspelt};
 use crate::limit::Limit;
 use crate::messages::{
-    Cause, WaitContext, WaitMessage, explain, in_namespace, misspelt, names_suffix, other_kind,
-    too_large,
+    Cause, Holders, WaitContext, WaitMessage, explain, in_namespace, misspelt, names_suffix,
+    other_kind, too_large,
 };
 
 /// The maximum number of names compared with a missing name. Bounded, because requests can
@@ -233,6 +233,24 @@ impl Context {
         )
     }
 
+    /// Returns `true` if requests of this shape have a queue position, because they need no action
+    /// from a user. A paused limit retains its positions: they are the order after it resumes.
+    pub(crate) fn has_position(&self, shape: &Shape) -> bool {
+        let cause = self.obstacle(shape, None);
+        !cause.is_some_and(|it| it.needs_attention() || matches!(it, Cause::NamesPaused(_)))
+    }
+
+    /// Returns the holders that a message about `cause` names to a request in `namespace`.
+    pub(crate) fn holders(&self, cause: &Cause, namespace: &Name) -> Holders<'_> {
+        let (Cause::NoRoom(key) | Cause::Reserved(key) | Cause::NamespaceFull(key)) = cause else {
+            return Holders::default();
+        };
+        let status = self.limits.get(key).and_then(Limit::status);
+        status.map_or_else(Holders::default, |status| {
+            Holders::select(status, namespace, &self.holder_details)
+        })
+    }
+
     /// Returns a "did you mean" hint for a limit or lock that does not exist. Creating a duplicate
     /// under the wrong name would protect nothing.
     pub(crate) fn suggestion(&self, missing: &LimitKey, namespace: &Name) -> Option<String> {
@@ -282,6 +300,14 @@ impl Context {
         {
             return format!("{key} does not exist; {suggestion}").into();
         }
+        let holders = self.holders(cause, namespace).suffix();
+        if let Cause::NamespaceFull(_) = cause {
+            return WaitMessage {
+                text: format!("{}{holders}", cause.sentence()),
+                summary: Some(cause.sentence()),
+                ahead: None,
+            };
+        }
         let (Cause::NoRoom(key)
         | Cause::Reserved(key)
         | Cause::ExceedsLimit(key)
@@ -324,10 +350,9 @@ impl Context {
             ahead,
             reserver,
             own: is_fair.then(|| limit.taken_by(namespace)),
-            namespace,
         };
         let mut message = explain(cause, &wait_context);
-        message.text.push_str(&suffix);
+        message.text.extend([holders, suffix]);
         message
     }
 }

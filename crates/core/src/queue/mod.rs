@@ -10,6 +10,8 @@
 //! |---|---|
 //! | `order.rs` | the total order of waiting requests |
 //! | `pass.rs` | selection of the next request, and reservations for blocked requests |
+//! | `reservation.rs` | when a blocked request reserves, and against which priorities |
+//! | `overtaking.rs` | whether a waiting request can be overtaken, and until when |
 //! | `pooled_claims.rs` | claims that clients have pooled, and which to recall |
 //! | `only_latest.rs` | the newest request for each `only-latest` key |
 //! | `replacement_credit.rs` | replacement pods that may bypass a reservation |
@@ -27,9 +29,11 @@ mod context;
 mod explain;
 mod only_latest;
 mod order;
+mod overtaking;
 mod pass;
 mod pooled_claims;
 mod replacement_credit;
+mod reservation;
 mod values;
 
 pub(crate) use context::Context;
@@ -58,6 +62,8 @@ struct ShapeQueue {
     blocked_on: Option<LimitKey>,
     /// With fair sharing, the request that is pinned to the front of the order until it is granted.
     pinned: Option<Rank>,
+    /// The limits that had insufficient capacity when a pass last found this queue blocked.
+    shortfalls: Vec<Shortfall>,
 }
 
 /// The queues of all shapes.
@@ -104,10 +110,12 @@ impl Queues {
         self.by_shape.get(&id)?.queue.first()
     }
 
-    /// Pins or unpins the head of a shape's queue.
-    pub(crate) fn set_pinned(&mut self, id: ShapeId, is_pinned: bool) {
-        if let Some(shape_queue) = self.by_shape.get_mut(&id) {
-            shape_queue.pinned = shape_queue.queue.first().filter(|_| is_pinned).cloned();
+    /// Records why a pass could not grant the head of a queue, and pins or unpins it.
+    pub(crate) fn record_blocked(&mut self, head: &Blocked) {
+        if let Some(shape_queue) = self.by_shape.get_mut(&head.shape) {
+            let first = shape_queue.queue.first();
+            shape_queue.pinned = first.filter(|_| head.is_pinned).cloned();
+            shape_queue.shortfalls.clone_from(&head.shortfalls);
         }
     }
 
@@ -204,6 +212,7 @@ impl Queues {
                 granting: 0,
                 blocked_on: None,
                 pinned: None,
+                shortfalls: Vec::new(),
             },
         );
         id

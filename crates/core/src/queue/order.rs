@@ -99,6 +99,10 @@ impl SortKey {
         &self.rank.uid
     }
 
+    pub(super) fn priority(&self) -> i32 {
+        self.priority.0
+    }
+
     pub(super) fn is_pinned(&self) -> bool {
         self.fairness == FairnessKey::Pinned
     }
@@ -208,7 +212,7 @@ impl Context {
         let sort_key = self.sort_key(id, rank);
         let shape_queues = self.queues.of_limit(limit);
         let requests = shape_queues
-            .filter(|(_, shape_queue)| !self.never_fits(&shape_queue.shape))
+            .filter(|(_, shape_queue)| self.has_position(&shape_queue.shape))
             .flat_map(|(_, shape_queue)| self.before(shape_queue, &sort_key));
         Ahead {
             requests: requests.take(AHEAD_COUNTED_MAX).count(),
@@ -240,7 +244,7 @@ impl Context {
         let mut heads = Heads::default();
         for (id, shape_queue) in self.queues.of_limit(limit) {
             let first = shape_queue.queue.first();
-            if let Some(first) = first.filter(|_| !self.never_fits(&shape_queue.shape)) {
+            if let Some(first) = first.filter(|_| self.has_position(&shape_queue.shape)) {
                 heads.push(self.sort_key(id, first), id);
             }
         }

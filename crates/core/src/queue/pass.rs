@@ -3,7 +3,8 @@
 //!
 //! All requests share one total order, grants are all-or-nothing, and a blocked request reserves
 //! slots when the pass reaches it. Together, these prevent deadlock, and starvation among requests
-//! of equal priority (docs/internals/design.md, section 4).
+//! of equal priority (docs/internals/design.md, section 4). A reservation that applies only to
+//! lower priorities is deferred until the pass leaves the request's priority.
 //!
 //! A namespace's share of a limit acts as a nested limit: a request takes from both, and the same
 //! ordering rules apply to both. A request that is blocked by its namespace's share reserves only
@@ -12,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::Heads;
+use super::reservation::{Reservation, ReservationState};
 use super::{Blocked, Context, Rank, Shape, ShapeId, Shortfall, SortKey};
-use crate::data::bounds::{LOCK_RESERVE_AFTER, RESERVE_IN_VAIN_MAX};
-use crate::data::{Amount, LimitKey, LimitKind, Name, Order, Sharing, Span, Tick, Uid, Units};
+use crate::data::{Amount, LimitKey, Name, Sharing, Tick, Uid, Units};
 use crate::limit::Limit;
 
 /// The remaining capacity of a limit or of a namespace's share. A grant takes both units and one
@@ -59,12 +60,28 @@ impl Remaining {
     }
 }
 
+/// Capacity that a blocked request reserves in one limit.
+#[derive(Debug)]
+struct ReservedCapacity {
+    namespace: Name,
+    limit: LimitKey,
+    amount: Amount,
+    /// Whether all free units are reserved, instead of `amount`.
+    takes_all: bool,
+    /// Whether the capacity is reserved only within the namespace's share.
+    within_share: bool,
+}
+
 /// The state of one scheduling pass.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
     heads: Heads,
     /// The queue whose head was just granted.
     granted: Option<ShapeId>,
+    /// The priority of the request that was visited last.
+    priority: i32,
+    /// Reservations that take effect when the pass reaches a lower priority.
+    deferred: Vec<ReservedCapacity>,
     /// The unreserved capacity of each limit.
     capacity: BTreeMap<LimitKey, Remaining>,
     /// The unreserved capacity of each namespace's share of each limit.
@@ -116,6 +133,7 @@ impl Pass {
             let Some(shape) = context.queues.shape(id).cloned() else {
                 continue;
             };
+            self.enter_priority(sort_key.priority(), context);
             let has_obstacle = context.obstacle(&shape, None).is_some();
             if has_obstacle && !shape.has_extra_copies {
                 continue;
@@ -154,6 +172,15 @@ impl Pass {
     /// reservation.
     pub(crate) fn wakeups(self) -> BTreeMap<LimitKey, Tick> {
         self.wakeups
+    }
+
+    /// Applies the deferred reservations if the pass has moved on to a lower priority.
+    fn enter_priority(&mut self, priority: i32, context: &Context) {
+        if std::mem::replace(&mut self.priority, priority) != priority {
+            for reserved in std::mem::take(&mut self.deferred) {
+                self.take_reserved(&reserved, context);
+            }
+        }
     }
 
     fn remaining(&self, key: &LimitKey, context: &Context) -> Remaining {
@@ -207,6 +234,19 @@ impl Pass {
         let remaining = self.share_remaining(namespace, key, context).without(taken);
         let shares = self.shares.entry(namespace.clone()).or_default();
         shares.insert(key.clone(), remaining);
+    }
+
+    fn take_reserved(&mut self, reserved: &ReservedCapacity, context: &Context) {
+        let (namespace, key, amount) = (&reserved.namespace, &reserved.limit, reserved.amount);
+        let taken = match (reserved.takes_all, reserved.within_share) {
+            (true, _) => Remaining::ALL,
+            (false, true) => Remaining::of_share(amount),
+            (false, false) => Remaining::of(amount),
+        };
+        match reserved.within_share {
+            true => self.take_share(namespace, key, taken, context),
+            false => self.take(namespace, key, amount, taken, context),
+        }
     }
 
     /// Returns the limits that have insufficient capacity for this shape, overall or within its
@@ -281,10 +321,6 @@ impl Pass {
 
     /// Reserves capacity for a blocked request, so that later requests cannot take it.
     ///
-    /// If only one limit blocks the request, the reservation brings its grant closer. If another
-    /// limit also blocks it, the reserved slots may sit idle until that limit has capacity, so the
-    /// reservation expires.
-    ///
     /// A request that is blocked by its namespace's share reserves nothing from other namespaces,
     /// because their slots would not help it.
     ///
@@ -306,55 +342,33 @@ impl Pass {
             let Some(spec) = context.limits.get(key).and_then(Limit::spec) else {
                 continue;
             };
-            let is_blocked_here = shortfalls.iter().any(|shortfall| shortfall.limit == *key);
-            // `delay` is how long the request waits before it reserves. `reservation` is the
-            // amount, where `None` means all free units.
-            let (delay, reservation) = match (spec.order, key.kind) {
-                (Order::Strict, _) => (Span(0), None),
-                (Order::Backfill { .. }, LimitKind::Lock)
-                    if is_blocked_here && amount == Amount::Exclusive =>
-                {
-                    (Span(0), None)
-                }
-                (Order::Backfill { .. }, LimitKind::Lock) => (LOCK_RESERVE_AFTER, Some(amount)),
-                // The refill will soon cover the request, unless smaller requests consume it first.
-                (Order::Backfill { .. }, LimitKind::Limit)
-                    if is_blocked_here && spec.decay.is_some() =>
-                {
-                    (Span(0), Some(amount))
-                }
-                (Order::Backfill { reserve_after }, LimitKind::Limit) => {
-                    (reserve_after, Some(amount))
-                }
-            };
-            let is_blocked_elsewhere = spec.order != Order::Strict
-                && shortfalls.iter().any(|shortfall| shortfall.limit != *key);
-            let until = delay.plus(RESERVE_IN_VAIN_MAX);
-            if is_blocked_elsewhere && waited < until {
-                let at = now.tick.after(until.minus(waited));
+            let reservation = Reservation::new(key, spec, amount, shortfalls);
+            let state = reservation.state(waited);
+            if state == ReservationState::Expired {
+                continue;
+            }
+            if let Some(expiry) = reservation.expires_after {
+                let at = now.tick.after(expiry.minus(waited));
                 let soonest = self.wakeups.entry(key.clone()).or_insert(at);
                 *soonest = at.min(*soonest);
             }
-            if is_blocked_elsewhere && waited >= until {
-                continue;
-            }
             let is_fair = spec.sharing == Sharing::Fair && !within_share;
             let is_first = is_fair && self.blocked.insert(key.clone());
-            if waited < delay {
-                continue;
-            }
-            let has_some = self.remaining(key, context).units > 0;
-            is_pinned |= is_first && has_some || is_fair && sort_key.is_pinned();
-            let namespace = &shape.namespace;
-            match reservation {
-                Some(amount) if within_share => {
-                    self.take_share(namespace, key, Remaining::of_share(amount), context);
+            let reserved = ReservedCapacity {
+                namespace: shape.namespace.clone(),
+                limit: key.clone(),
+                amount,
+                takes_all: reservation.takes_all,
+                within_share,
+            };
+            match state {
+                ReservationState::Pending | ReservationState::Expired => {}
+                ReservationState::AgainstLowerPriority => self.deferred.push(reserved),
+                ReservationState::Active => {
+                    let has_some = self.remaining(key, context).units > 0;
+                    is_pinned |= is_first && has_some || is_fair && sort_key.is_pinned();
+                    self.take_reserved(&reserved, context);
                 }
-                None if within_share => {
-                    self.take_share(namespace, key, Remaining::ALL, context);
-                }
-                Some(amount) => self.take(namespace, key, amount, Remaining::of(amount), context),
-                None => self.take(namespace, key, amount, Remaining::ALL, context),
             }
         }
         is_pinned

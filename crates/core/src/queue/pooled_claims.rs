@@ -1,11 +1,13 @@
 //! Index of pooled claims by limit, and the policy for choosing which one to recall.
 //!
-//! The ledger records every claim with [`Reuse`](crate::data::Reuse) here. Recalls spread slots
-//! evenly across clients: a client is chosen only if it has pooled more than the waiting client,
-//! and each recall covers the slots of one acquisition. A client's last slots are recalled only if
-//! the waiting client has none, and only after a minimum hold time. A recall frees nothing; the
-//! slots are free once the client releases them. Tested in `ledger/tests/reuse.rs`.
+//! The ledger records every claim with [`Reuse`](crate::data::Reuse) here. Claims of lower priority
+//! than the waiting request are recalled first. Otherwise, recalls spread slots evenly across
+//! clients: a client is chosen only if it has pooled more than the waiting client, and each recall
+//! covers the slots of one acquisition. A client's last slots are recalled only if the waiting
+//! client has none, and only after a minimum hold time. A recall frees nothing; the slots are free
+//! once the client releases them. Tested in `ledger/tests/reuse.rs` and `ledger/tests/priority.rs`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::{PooledClaim, RecallRequester};
@@ -120,8 +122,8 @@ impl PooledClaims {
             .flat_map(|pool| pool.claims.values())
     }
 
-    /// Chooses a claim from which to recall one copy. The claim belongs to the client with the most
-    /// copies pooled on this limit.
+    /// Chooses a claim from which to recall one copy. The claim has the lowest priority below the
+    /// requester's, if there is one, and belongs to the client with the most copies pooled.
     pub(crate) fn choose(
         &self,
         key: &LimitKey,
@@ -135,17 +137,17 @@ impl PooledClaims {
         let candidates = pool.claims.iter();
         let candidates =
             candidates.filter(|(_, claim)| claim.usable() > 0 && requester.may_recall(claim));
-        let candidates =
-            candidates.map(|(uid, claim)| (self.count(key, &claim.client), claim.since, uid));
-        // Break ties in favor of recalling the claim that has been pooled longest.
-        let best = candidates.max_by(|one, other| {
-            let by_since = other.1.cmp(&one.1);
-            one.0.cmp(&other.0).then(by_since).then(other.2.cmp(one.2))
+        let candidates = candidates.map(|(uid, claim)| {
+            let lower = (claim.priority < requester.priority).then_some(Reverse(claim.priority));
+            let count = self.count(key, &claim.client);
+            // Break ties in favor of recalling the claim that has been pooled longest.
+            (lower, count, Reverse(claim.since), Reverse(uid))
         });
-        let Some((count, since, uid)) = best else {
+        let Some((lower, count, Reverse(since), Reverse(uid))) = candidates.max() else {
             return RecallChoice::None;
         };
         let min_hold_ends = match count.saturating_sub(own) {
+            _ if lower.is_some() => now,
             0 => return RecallChoice::None,
             1 if own > 0 => return RecallChoice::None,
             1 => since.after(RECALL_TURN),
@@ -242,10 +244,10 @@ impl LimitPool {
 
 impl RecallRequester<'_> {
     /// Returns `true` if the requester may recall this claim. The claim must belong to another
-    /// client; see also [`RecallRequester::outranked`].
+    /// client; see also [`RecallRequester::is_outranked`].
     fn may_recall(&self, claim: &PooledClaim) -> bool {
         self.client != Some(&claim.client)
-            && self.outranked.is_none_or(|own| claim.priority <= own)
+            && (!self.is_outranked || claim.priority <= self.priority)
             && self.can_use(claim)
     }
 

@@ -117,10 +117,12 @@ impl PooledClaim {
 pub(crate) struct RecallRequester<'a> {
     /// The request's client, if it also reuses claims.
     pub(crate) client: Option<&'a Name>,
-    /// The request's priority, if a higher-priority request is waiting for the same limit. In that
-    /// case it recalls no claim of higher priority. Otherwise it may recall any claim, because the
-    /// claim may be idle.
-    pub(crate) outranked: Option<i32>,
+    /// The request's priority. Claims of lower priority are recalled first.
+    pub(crate) priority: i32,
+    /// Whether a higher-priority request is waiting for the same limit. In that case the request
+    /// recalls no claim of higher priority. Otherwise it may recall any claim, because the claim
+    /// may be idle.
+    pub(crate) is_outranked: bool,
     /// The request's namespace, if that already holds its full share, so that only its own slots
     /// would help.
     pub(crate) within: Option<&'a Name>,

@@ -47,7 +47,8 @@ impl Request {
         let may_be_released = |key: &LimitKey, within| {
             let requester = RecallRequester {
                 client: self.view.reuse().map(|reuse| &reuse.program),
-                outranked: None,
+                priority: self.view.priority,
+                is_outranked: false,
                 within,
             };
             let waited = self.waited(context.now);
@@ -87,6 +88,12 @@ impl Request {
         }
         if self.view.attempt == Some(Attempt::TimedOut) && !self.is_claim() {
             let (cause, message) = self.explain_end(context);
+            // The event precedes the patch, because workflow engines stop reading a pod's events
+            // once it has failed.
+            if !std::mem::replace(&mut self.wait_report.failure_reported, true) {
+                let event = EventMessage::GaveUp(cause.clone(), message.clone());
+                actions.push(Action::Emit(event));
+            }
             let action = RequestAction::Fail {
                 reason: cause.reason(),
                 message: message.into(),
@@ -113,7 +120,7 @@ impl Request {
     }
 
     /// Returns the cause and message for a request that reached the final attempt.
-    pub(super) fn explain_end(&self, context: &Context) -> (Cause, String) {
+    fn explain_end(&self, context: &Context) -> (Cause, String) {
         let cause = self.final_cause(context);
         let message = if cause == Cause::Superseded {
             cause.sentence()
@@ -123,15 +130,25 @@ impl Request {
         (cause, message)
     }
 
+    /// Records why the request is waiting, before the abort for its timeout hides the cause.
+    pub(super) fn record_timeout_cause(&mut self, context: &Context) {
+        self.wait_report.timeout_cause = self.explain_wait(context).map(|it| it.text);
+    }
+
+    fn explain_wait(&self, context: &Context) -> Option<WaitMessage> {
+        let cause = context.wait_cause(&self.queue_state)?;
+        Some(context.explain(&self.queue_state, &self.view.namespace, &cause))
+    }
+
     pub(super) fn explain_timeout(&self, context: &Context) -> WaitMessage {
-        let cause = context
-            .wait_cause(&self.queue_state)
-            .filter(|_| self.is_claim());
-        let detail =
-            cause.map(|cause| context.explain(&self.queue_state, &self.view.namespace, &cause));
         let is_final_attempt = self.view.attempt == Some(Attempt::TimedOut);
-        let ahead = detail.as_ref().and_then(|detail| detail.ahead);
-        let detail = detail.map(|detail| detail.text);
+        let (detail, ahead) = match is_final_attempt {
+            true => (self.wait_report.timeout_cause.clone(), None),
+            false => {
+                let detail = self.explain_wait(context);
+                detail.map_or((None, None), |it| (Some(it.text), it.ahead))
+            }
+        };
         WaitMessage {
             text: timed_out(
                 self.view.kind(),

@@ -1,0 +1,147 @@
+//! Names the holders that a request is waiting for, with their descriptions, problems and end times.
+//!
+//! Only holders in the request's own namespace are named. Tested in `ledger/tests/wait_events.rs`.
+
+use std::collections::BTreeMap;
+
+use super::text::{quoted, timestamp};
+use crate::data::bounds::{DESCRIPTION_BYTES_MAX, HOLDERS_LISTED_MAX};
+use crate::data::{Amount, HolderKind, Lease, LimitState, Micros, Name, RequestView, Stall, Uid};
+
+/// The facts about a holder that its lease does not record.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct HolderDetails {
+    description: Option<Name>,
+    notice: Option<HolderNotice>,
+}
+
+/// A fact that tells a waiting user when, or whether, a holder will release its slots. The most
+/// urgent sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum HolderNotice {
+    /// The pod makes no progress.
+    Stuck(Stall),
+    /// The Job was suspended after its grant.
+    Suspended,
+    /// The hold ends at this time.
+    HoldEnds(Micros),
+}
+
+/// The holders of one limit that a message may name.
+#[derive(Debug, Default)]
+pub(crate) struct Holders<'a> {
+    /// The holders that are named, with the details of each.
+    listed: Vec<(&'a Lease, Option<&'a HolderDetails>)>,
+    /// The number of other holders in the namespace.
+    more: usize,
+}
+
+impl Stall {
+    /// Returns the problem as a message states it.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::CrashLoopBackOff => "CrashLoopBackOff",
+            Self::ImagePull => "cannot pull its image",
+            Self::ContainerConfig => "cannot create its container",
+            Self::NodeLost => "its node is not responding",
+        }
+    }
+}
+
+impl HolderDetails {
+    /// Returns the details of a request, or `None` if it has none.
+    pub(crate) fn of(view: &RequestView, now: Micros) -> Option<Self> {
+        let claim = view.claim.as_ref();
+        let is_suspended = view.is_gate_open() && view.job.is_some_and(|job| job.suspended);
+        // Until its holder confirms the grant, a hold has an end time in the past.
+        let hold_end = claim.and_then(|claim| claim.hold_end(now));
+        let hold_end = hold_end.filter(|end| *end > now);
+        let stuck = view.progress.stall.map(HolderNotice::Stuck);
+        let details = Self {
+            description: claim.and_then(|claim| claim.description.clone()),
+            notice: stuck
+                .or(is_suspended.then_some(HolderNotice::Suspended))
+                .or(hold_end.map(HolderNotice::HoldEnds)),
+        };
+        (details != Self::default()).then_some(details)
+    }
+}
+
+impl<'a> Holders<'a> {
+    /// Selects the holders in `namespace` to name. Those with a notice come first.
+    pub(crate) fn select(
+        status: &'a LimitState,
+        namespace: &Name,
+        details: &'a BTreeMap<Uid, HolderDetails>,
+    ) -> Self {
+        let leases = status.entries();
+        let leases = leases.filter(|it| it.namespace == *namespace && !it.amount.is_rate());
+        let mut listed: Vec<_> = leases.map(|it| (it, details.get(&it.uid))).collect();
+        listed.sort_by_key(|(_, details)| {
+            let notice = details.and_then(|details| details.notice);
+            (notice.is_none(), notice)
+        });
+        let more = listed.len().saturating_sub(HOLDERS_LISTED_MAX);
+        listed.truncate(HOLDERS_LISTED_MAX);
+        Self { listed, more }
+    }
+
+    /// Returns the notices that the message states.
+    pub(crate) fn notices(&self) -> Vec<HolderNotice> {
+        let details = self.listed.iter().filter_map(|(_, details)| *details);
+        details.filter_map(|details| details.notice).collect()
+    }
+
+    /// Returns the end of a waiting message, which is empty if there is no holder to name.
+    pub(crate) fn suffix(&self) -> String {
+        if self.listed.is_empty() {
+            return String::new();
+        }
+        let listed = self.listed.iter();
+        let names = listed.map(|(lease, details)| holder(lease, *details));
+        let more = (self.more > 0).then(|| format!("{} more", self.more));
+        let names: Vec<String> = names.chain(more).collect();
+        format!("; held in this namespace by {}", names.join(", "))
+    }
+}
+
+/// Formats a holder: its description, or else its name as `sluice why` accepts it, followed by its
+/// amount and notice.
+fn holder(lease: &Lease, details: Option<&HolderDetails>) -> String {
+    let name = match (details.and_then(|it| it.description.as_ref()), lease.kind) {
+        (Some(description), _) => quoted_description(description),
+        (None, HolderKind::Job) => format!("job/{}", lease.name),
+        (None, HolderKind::Pod | HolderKind::Claim) => lease.name.to_string(),
+    };
+    let amount = match lease.amount {
+        Amount::Slots(1) | Amount::Exclusive => None,
+        Amount::Slots(slots) | Amount::Rate(slots) => Some(slots.to_string()),
+        Amount::Shared => Some("shared".to_owned()),
+    };
+    let notice = details.and_then(|it| it.notice).map(|notice| match notice {
+        HolderNotice::Stuck(stall) => format!("stuck: {}", stall.describe()),
+        HolderNotice::Suspended => "stuck: suspended".to_owned(),
+        HolderNotice::HoldEnds(at) => format!("hold ends at {}", timestamp(at)),
+    });
+    let remarks: Vec<String> = amount.into_iter().chain(notice).collect();
+    match remarks.is_empty() {
+        true => name,
+        false => format!("{name} ({})", remarks.join(", ")),
+    }
+}
+
+/// Quotes a description. Backticks are replaced, because in a message they mark a command to run.
+fn quoted_description(description: &Name) -> String {
+    quoted(description.as_str(), DESCRIPTION_BYTES_MAX).replace('`', "'")
+}
+
+/// Names a request for users in its namespace, such as `pod large` or `claim "nightly export"`.
+pub(crate) fn request_name(view: &RequestView) -> String {
+    let kind = view.kind().word();
+    match view.claim.as_ref().and_then(|it| it.description.as_ref()) {
+        Some(text) => format!("{kind} {}", quoted_description(text)),
+        // A generated name already states the kind.
+        None if view.name.as_str().starts_with(&format!("{kind}-")) => view.name.to_string(),
+        None => format!("{kind} {}", view.name),
+    }
+}

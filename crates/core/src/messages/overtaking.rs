@@ -1,0 +1,69 @@
+//! Describes which later requests can overtake a waiting one.
+
+use std::fmt;
+
+use super::text::timestamp;
+use crate::data::{LimitKey, Micros};
+
+/// The period in which later requests can be granted before a waiting one. Requests that precede it
+/// in the queue, such as those of higher priority, do not overtake it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Overtaking {
+    /// The limit or lock in which the request can be overtaken.
+    pub limit: LimitKey,
+    /// The requests that can overtake it.
+    pub by: Overtakers,
+    /// When its reservation starts, on the API server's clock, or `None` if there is no fixed time.
+    pub until: Option<Micros>,
+}
+
+/// The requests that can overtake a waiting one, from the narrowest group to the widest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Overtakers {
+    /// Smaller requests of equal priority, until `reserveAfterSeconds` has elapsed.
+    SamePriority,
+    /// Requests from other namespaces, because the namespace's share blocks the request.
+    OtherNamespaces,
+    /// Any request that fits, because another limit blocks the request.
+    AnyPriority,
+}
+
+impl Overtakers {
+    /// Returns the name in the CLI's JSON output.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::SamePriority => "SamePriority",
+            Self::OtherNamespaces => "OtherNamespaces",
+            Self::AnyPriority => "AnyPriority",
+        }
+    }
+}
+
+impl fmt::Display for Overtaking {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let limit = &self.limit;
+        match self.by {
+            Overtakers::SamePriority => {
+                formatter.write_str("smaller requests of the same priority can overtake it")
+            }
+            Overtakers::OtherNamespaces => {
+                formatter.write_str("requests from other namespaces can overtake it")
+            }
+            Overtakers::AnyPriority => {
+                write!(
+                    formatter,
+                    "requests of any priority can overtake it in {limit}"
+                )
+            }
+        }?;
+        if let Some(until) = self.until {
+            write!(formatter, " until {}", timestamp(until))?;
+        }
+        formatter.write_str(match (self.by, self.until) {
+            (Overtakers::SamePriority, _) => "",
+            (Overtakers::OtherNamespaces, _) => " for as long as its namespace's share blocks it",
+            (Overtakers::AnyPriority, Some(_)) => ", because another limit blocks it",
+            (Overtakers::AnyPriority, None) => " for as long as another limit blocks it",
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! The reservation rule: when a blocked request protects capacity, and from which requests.
+//!
+//! `pass.rs` applies the rule, and `overtaking.rs` reports it to users. Tested in
+//! `ledger/tests/priority.rs` and `tests/scenarios`.
+
+use super::Shortfall;
+use crate::data::bounds::{LOCK_RESERVE_AFTER, RESERVE_IN_VAIN_MAX};
+use crate::data::{Amount, LimitKey, LimitKind, LimitSpec, Order, Span};
+
+/// The terms on which a blocked request reserves capacity in one of its limits.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reservation {
+    /// How long the request waits before it reserves against requests of equal priority.
+    pub(super) delay: Span,
+    /// The wait after which the reservation expires. It is set if another limit blocks the request,
+    /// because the reserved slots may then sit idle.
+    pub(super) expires_after: Option<Span>,
+    /// Whether all free units are reserved, instead of the requested amount.
+    pub(super) takes_all: bool,
+}
+
+/// The state of a reservation at one moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReservationState {
+    /// Nothing is reserved yet.
+    Pending,
+    /// Capacity is reserved against lower priorities only.
+    AgainstLowerPriority,
+    /// Capacity is reserved against every later request.
+    Active,
+    /// Nothing is reserved for as long as another limit blocks the request.
+    Expired,
+}
+
+impl Reservation {
+    /// Returns the terms for a request that needs `amount` of the limit `key`, and is blocked by
+    /// `shortfalls`.
+    pub(super) fn new(
+        key: &LimitKey,
+        spec: &LimitSpec,
+        amount: Amount,
+        shortfalls: &[Shortfall],
+    ) -> Self {
+        let is_blocked_here = shortfalls.iter().any(|shortfall| shortfall.limit == *key);
+        let (delay, takes_all) = match (spec.order, key.kind) {
+            (Order::Strict, _) => (Span(0), true),
+            (Order::Backfill { .. }, LimitKind::Lock)
+                if is_blocked_here && amount == Amount::Exclusive =>
+            {
+                (Span(0), true)
+            }
+            (Order::Backfill { .. }, LimitKind::Lock) => (LOCK_RESERVE_AFTER, false),
+            // The refill will soon cover the request, unless smaller requests consume it first.
+            (Order::Backfill { .. }, LimitKind::Limit)
+                if is_blocked_here && spec.decay.is_some() =>
+            {
+                (Span(0), false)
+            }
+            (Order::Backfill { reserve_after }, LimitKind::Limit) => (reserve_after, false),
+        };
+        let expires = spec.order != Order::Strict
+            && shortfalls.iter().any(|shortfall| shortfall.limit != *key);
+        Self {
+            delay,
+            expires_after: expires.then(|| delay.plus(RESERVE_IN_VAIN_MAX)),
+            takes_all,
+        }
+    }
+
+    /// Returns the state of the reservation once the request has waited for `waited`.
+    ///
+    /// Priority does not bring forward a reservation that may sit idle. Otherwise any request could
+    /// idle a shared limit from its arrival, and for longer than [`RESERVE_IN_VAIN_MAX`].
+    pub(super) fn state(self, waited: Span) -> ReservationState {
+        match self.expires_after {
+            Some(expiry) if waited >= expiry => ReservationState::Expired,
+            _ if waited >= self.delay => ReservationState::Active,
+            Some(_) => ReservationState::Pending,
+            None => ReservationState::AgainstLowerPriority,
+        }
+    }
+}
