@@ -10,9 +10,10 @@
 //! | `live` | Watch cache and views for `top` and `ui` |
 //! | `query` | Reads cluster state and explains it |
 //! | `args` | Shared flags and the API server connection |
+//! | `poll` | Polling, and periodic output while waiting |
 //! | `output` | Tables, JSON, YAML and diagnostics |
 //! | `objects` | List and patch calls |
-//! | `error`, `poll`, `api_error`, `exit` | Errors, polling and exit codes |
+//! | `error`, `api_error`, `exit` | Errors and exit codes |
 //!
 //! The tests in `tests/it/cli` run the binary end to end.
 
@@ -36,9 +37,9 @@ mod query;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use commands::{
-    acquire, check, completion, controller, create, generate, get, holders, limits, pause,
-    quarantine, queue, rate_limit, release, report, run, set, top, ui, ungate_all, unsupported,
-    why,
+    acquire, check, completion, controller, create, generate, get, history, hold, holders, limits,
+    pause, quarantine, queue, rate_limit, release, report, run, set, top, ui, ungate_all,
+    unsupported, why,
 };
 pub use error::CliError;
 
@@ -58,6 +59,8 @@ enum Subcommands {
     Lock(run::LockArguments),
     /// Acquire slots and locks for a script and hold them until released.
     Acquire(acquire::Arguments),
+    /// Hold slots and locks for a fixed time without a running process, or extend a hold.
+    Hold(hold::Arguments),
     /// Wait until a rate limit allows another call.
     RateLimit(rate_limit::Arguments),
     /// List limits and locks with their slots, usage and waiting requests.
@@ -71,6 +74,8 @@ enum Subcommands {
     Queue(queue::Arguments),
     /// Explain why a pod or claim is waiting, or what it holds.
     Why(why::Arguments),
+    /// Show who held a limit or lock in the past, from the controller's logs.
+    History(history::Arguments),
     /// Check the installation, or with --pre the cluster before installing.
     Check(check::Arguments),
     /// Show a live view of limits and locks.
@@ -140,6 +145,7 @@ pub fn main() -> u8 {
         Subcommands::Run(_)
             | Subcommands::Lock(_)
             | Subcommands::Acquire(_)
+            | Subcommands::Hold(_)
             | Subcommands::RateLimit(_)
     );
     match dispatch(command) {
@@ -197,6 +203,7 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Run(arguments) => return run::run(arguments).await,
         Subcommands::Lock(arguments) => return run::lock(arguments).await,
         Subcommands::Acquire(arguments) => return acquire::run(arguments).await,
+        Subcommands::Hold(arguments) => return hold::run(arguments).await,
         Subcommands::Keeper(arguments) => return acquire::keep(arguments).await,
         Subcommands::RateLimit(arguments) => return rate_limit::run(arguments).await,
         Subcommands::Check(arguments) => return check::run(arguments).await,
@@ -205,6 +212,7 @@ async fn dispatch_async(command: Subcommands) -> Result<u8, CliError> {
         Subcommands::Holders(arguments) => holders::run(arguments).await,
         Subcommands::Queue(arguments) => queue::run(arguments).await,
         Subcommands::Why(arguments) => why::run(arguments).await,
+        Subcommands::History(arguments) => history::run(arguments).await,
         Subcommands::Top(arguments) => top::run(arguments).await,
         Subcommands::Ui(arguments) => ui::run(arguments).await,
         Subcommands::Create(arguments) => create::run(arguments).await,

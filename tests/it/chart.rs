@@ -23,6 +23,7 @@ mod every_value;
 mod foreign;
 mod gates;
 pub(crate) mod helm;
+mod holds;
 mod install;
 mod keys;
 mod platforms;

@@ -7,6 +7,8 @@ pub(super) mod controller;
 pub(super) mod create;
 pub(super) mod generate;
 pub(super) mod get;
+pub(super) mod history;
+pub(super) mod hold;
 pub(super) mod holders;
 pub(super) mod limits;
 pub(super) mod pause;

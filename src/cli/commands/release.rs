@@ -41,7 +41,7 @@ const REASON_CHARS_MAX: usize = 500;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  sluice release claim/nightly-import    # release your own claim
+  sluice release claim/nightly-import    # release your own claim or hold
   sluice release --claim \"$claim\"        # release the claim that `sluice acquire` printed
   sluice release matlab --holder render-2whwv --force --reason 'node was scrapped'
   sluice release matlab --holder claim/nightly-import --force --reason 'its host is gone'

@@ -15,6 +15,7 @@ use super::audit::Audit;
 use super::claims::claims_come_and_go;
 use super::foreign::a_policy_labels_what_is_updated;
 use super::helm::RELEASE;
+use super::holds::a_hold_belongs_to_its_user;
 use super::programs::a_program_lives_as_long_as_its_pod;
 use super::quick_start;
 use super::site::LOST_NODE;
@@ -24,7 +25,7 @@ use crate::support::{PodFacts as _, World};
 pub(super) type Space = <World as Deref>::Target;
 
 /// How many namespaces [`all`] takes, from the first one on.
-pub(super) const NAMESPACES: usize = 12;
+pub(super) const NAMESPACES: usize = 13;
 
 /// How many touch a limit at once, so that a write of its status seldom finds it as it was.
 const TOUCHERS: usize = 4;
@@ -44,6 +45,7 @@ pub(super) async fn all(world: &World, audit: &Audit) {
         a_program_lives_as_long_as_its_pod(world.space(9)),
         quick_start::is_typed(world.space(10)),
         a_policy_labels_what_is_updated(world.space(11)),
+        a_hold_belongs_to_its_user(world.space(12)),
     );
 }
 

@@ -6,6 +6,12 @@ mod change;
 pub(crate) mod check;
 mod claims;
 mod first_hour;
+mod history;
+mod hold;
+mod hold_expiry;
+mod hold_faults;
+mod holds_page;
+mod http_proxy;
 mod kubeconfig;
 mod live;
 mod log;
@@ -23,12 +29,15 @@ mod query;
 mod recipes;
 mod release;
 mod report;
+mod report_scripts;
 mod request_status;
 mod run;
 mod server;
+mod spellings;
 mod transparency;
 mod ui;
 mod unhealthy;
+mod why;
 
 use serde_json::Value;
 

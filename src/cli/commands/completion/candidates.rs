@@ -8,13 +8,15 @@
 //! Subcommands and flags come from the clap definition, and limit, lock and slot names from the
 //! cluster. Errors are never printed, because they would garble the user's command line.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Arg, Command, CommandFactory as _, Parser};
 use kube::Api;
 use kube::config::Kubeconfig;
 
-use crate::cli::args::{Scope, Server, target};
+use crate::api::SlotClaim;
+use crate::cli::args::{Scope, Server, argv, target};
 use crate::cli::error::CliError;
 use crate::cli::objects::list_all;
 use crate::cli::output;
@@ -45,6 +47,8 @@ enum CompletionKind<'a> {
 enum Lookup<'a> {
     Namespaces,
     Keys,
+    /// The keys, and the claims that are holds.
+    KeysAndHolds,
     /// The slot names of the limit `key`: all of them, or only the paused ones.
     SlotNames {
         key: &'a str,
@@ -66,6 +70,7 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
     let (last, typed) = words
         .split_last()
         .map_or(("", words), |(it, rest)| (it, rest));
+    let typed = &reordered(&command, typed);
     let (command, kind, key) = classify(&command, typed, last);
     let mut found = match kind {
         CompletionKind::Value(arg) if arg.get_possible_values().is_empty() => {
@@ -76,6 +81,19 @@ pub(in crate::cli) fn run(mut command: Command, words: &[String]) -> Result<(), 
     found.retain(|it| it.starts_with(last));
     found.push(NO_FILES.to_owned());
     output::print(&(found.join("\n") + "\n"))
+}
+
+/// Returns `typed` with the connection flags behind the subcommand. Before a subcommand is typed,
+/// the flags are dropped, unless the next word is the value of the last one.
+fn reordered(command: &Command, typed: &[String]) -> Vec<String> {
+    let words: Vec<OsString> = typed.iter().map(Into::into).collect();
+    let probe = [&words[..], &["value".into()]].concat();
+    if argv::split_connection_flags(&probe).1.is_empty() {
+        // Any subcommand with connection flags completes their values.
+        return [&["limits".to_owned()], typed].concat();
+    }
+    let words = argv::flags_after_subcommand(command, &words).into_iter();
+    words.map(|it| it.to_string_lossy().into_owned()).collect()
 }
 
 /// Returns the subcommand typed so far, the kind of word expected next, and the first positional
@@ -160,6 +178,8 @@ fn names(command: &Command, arg: &Arg, key: Option<&str>, typed: &[String]) -> V
             key,
             only_paused: command.get_name() == "resume",
         },
+        _ if names.iter().any(|it| it.contains("claim/NAME")) => Lookup::KeysAndHolds,
+        ("keys", _) => Lookup::Keys,
         _ if names.iter().any(|it| it.as_str() == "KEY") => Lookup::Keys,
         _ => return Vec::new(),
     };
@@ -196,7 +216,7 @@ fn scope_flags(typed: &[String]) -> Vec<&str> {
     flags
 }
 
-/// Lists all namespaces, the limits and locks in the current one, or the slot names of a limit.
+/// Lists all namespaces, the limits, locks and holds in the current one, or the slot names of a limit.
 async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, CliError> {
     let server = scope.open().await?;
     if let Lookup::SlotNames { key, only_paused } = lookup {
@@ -211,7 +231,20 @@ async fn list_names(scope: &Scope, lookup: Lookup<'_>) -> Result<Vec<String>, Cl
             .collect());
     }
     let found = limits::list_both(&server.client, &server.clock, Some(&server.namespace)).await?;
-    Ok(found.iter().map(|it| it.key.short()).collect())
+    let mut names: Vec<String> = found.iter().map(|it| it.key.short()).collect();
+    if lookup == Lookup::KeysAndHolds {
+        let api: Api<SlotClaim> = Api::namespaced(server.client, &server.namespace);
+        let is_live_hold = |it: &SlotClaim| {
+            it.spec.is_hold() && !it.status.as_ref().is_some_and(|it| it.phase.is_final())
+        };
+        let holds = list_all(&api, "slotclaims", is_live_hold).await;
+        let holds = holds
+            .into_iter()
+            .flatten()
+            .filter_map(|it| it.metadata.name);
+        names.extend(holds.map(|name| format!("claim/{name}")));
+    }
+    Ok(names)
 }
 
 async fn list_slot_names(
@@ -249,7 +282,7 @@ mod tests {
         command.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let (last, typed) = words.split_last().unwrap();
-        match classify(&command, typed, last) {
+        match classify(&command, &reordered(&command, typed), last) {
             (_, CompletionKind::Value(arg), _) if arg.get_possible_values().is_empty() => {
                 vec![format!("<{}>", arg.get_id())]
             }
@@ -277,6 +310,9 @@ mod tests {
             ("get ", "<key>"),
             ("get -n ", "<namespace>"),
             ("get -n team ", "<key>"),
+            ("-n ", "<namespace>"),
+            ("-n lock get ", "<key>"),
+            ("hold ", "<keys>"),
             ("get --namespace=team ", "<key>"),
             ("get gpu --context ", "<context>"),
             ("set slots ", "<key>"),

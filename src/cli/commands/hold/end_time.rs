@@ -1,0 +1,160 @@
+//! Sets or extends the end time of a granted hold, by compare-and-swap on `spec.renew.seq`.
+//!
+//! The controller's revocation tests the same number, so an acknowledged write proves that the
+//! slots were held without interruption. The end time never moves backwards.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::claims::{Claims, failed, retry};
+use crate::api::ClaimPhase;
+use crate::cli::error::{CliError, with_exit_code};
+use crate::cli::exit;
+use crate::client::store::{ClaimVersion, StoreError};
+use crate::ledger::Micros;
+
+/// Maximum number of writes that may lose to concurrent extensions.
+const ATTEMPTS_MAX: usize = 100;
+
+/// A hold whose end time the API server has acknowledged.
+pub(super) struct Hold {
+    pub(super) claim: ClaimVersion,
+    pub(super) until: Micros,
+    /// The server's time when the end time was computed.
+    pub(super) now: Micros,
+}
+
+/// Makes the hold `name` last for at least `duration` from now. If `uid` is set, a claim with
+/// another UID counts as ended.
+pub(super) async fn extend(
+    claims: &Claims,
+    name: &str,
+    uid: Option<&str>,
+    duration: Duration,
+) -> Result<Hold, CliError> {
+    let what = format!("failed to set the end time of claim/{name}");
+    let mut uid = uid.map(str::to_owned);
+    let mut rejected: Option<(i64, StoreError)> = None;
+    for _ in 0..ATTEMPTS_MAX {
+        let claim = claims.get(name).await?;
+        let claim = claim.filter(|it| it.uid == *uid.get_or_insert_with(|| it.uid.clone()));
+        let claim = claim.ok_or_else(|| not_found(claims, name))?;
+        check(&claim, duration)?;
+        let seq = claim.spec.renew.seq;
+        // If nothing has changed, the rejection was not caused by a concurrent write.
+        if let Some((_, error)) = rejected.take().filter(|(last, _)| *last == seq) {
+            return Err(failed(&what, error));
+        }
+        let now = claims.now().await?;
+        let until = after(now, duration).max(claim.spec.hold_until().unwrap_or_default());
+        match retry(async || claims.store.renew_until(&claim.at(), seq, until).await).await {
+            Ok(claim) => {
+                ensure_stored(&claim)?;
+                let until = Micros(until.as_microsecond().unsigned_abs());
+                return Ok(Hold { claim, until, now });
+            }
+            Err(error @ (StoreError::Refused(_) | StoreError::NotFound(_))) => {
+                rejected = Some((seq, error));
+            }
+            Err(error @ StoreError::Forbidden(_)) => {
+                return Err(other_user(claims, &claim)
+                    .await
+                    .unwrap_or_else(|| failed(&what, error)));
+            }
+            Err(error) => return Err(failed(&what, error)),
+        }
+    }
+    let message = format!("{what}: another client keeps renewing it; run the command again");
+    Err(with_exit_code(exit::FAILED, message))
+}
+
+/// Returns the time `duration` after `now`, rounded to the nearest second.
+pub(super) fn after(now: Micros, duration: Duration) -> Timestamp {
+    let seconds = now.0.saturating_add(500_000) / 1_000_000 + duration.as_secs();
+    let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
+    Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
+}
+
+/// Fails if the API server pruned the end time from a hold.
+pub(super) fn ensure_stored(claim: &ClaimVersion) -> Result<(), CliError> {
+    if claim.spec.is_hold() {
+        return Ok(());
+    }
+    Err(with_exit_code(
+        exit::FAILED,
+        "cannot hold: the cluster's CRDs do not support holds (spec.renew.until); upgrade Sluice and its CRDs",
+    ))
+}
+
+/// Fails unless `claim` is a granted hold that can last for `duration`.
+fn check(claim: &ClaimVersion, duration: Duration) -> Result<(), CliError> {
+    let (name, status) = (&claim.name, &claim.status);
+    let lease = status.lease_duration_seconds.unwrap_or(0).unsigned_abs();
+    let (code, problem) = if claim.is_ending() {
+        let cause = match status.phase {
+            _ if claim.spec.release => "it was released",
+            _ if claim.deleting => "it was deleted",
+            _ => &status.message,
+        };
+        let problem = format!(
+            "has ended ({cause}), and others may have used its slots since; start a new hold"
+        );
+        (exit::LOST, problem)
+    } else if !claim.spec.is_hold() && status.is_hold() {
+        return ensure_stored(claim);
+    } else if !claim.spec.is_hold() {
+        let problem = "is not a hold, so only its own process can renew it";
+        (exit::REFUSED, problem.to_owned())
+    } else if status.phase == ClaimPhase::Pending {
+        let problem = format!(
+            "is still waiting; to wait for it, repeat the original command with --id {name}"
+        );
+        (exit::REFUSED, problem)
+    } else if !status.is_hold() {
+        let problem = "would not end on time, because the controller does not support holds; upgrade Sluice and its CRDs";
+        (exit::FAILED, problem.to_owned())
+    } else if duration.as_secs() > u64::from(lease) {
+        return Err(too_long(
+            &format!("a limit or lock of claim/{name}"),
+            lease.into(),
+        ));
+    } else {
+        return Ok(());
+    };
+    Err(with_exit_code(code, format!("claim/{name} {problem}")))
+}
+
+/// Returns the error for a `--for` above the lease duration that `limit` allows.
+pub(super) fn too_long(limit: &str, seconds: u64) -> CliError {
+    with_exit_code(
+        exit::REFUSED,
+        format!(
+            "--for is too long: {limit} allows at most {seconds} s at a time (spec.leaseDurationSeconds); use --for {seconds}s, and extend the hold before it ends"
+        ),
+    )
+}
+
+fn not_found(claims: &Claims, name: &str) -> CliError {
+    with_exit_code(
+        exit::LOST,
+        format!(
+            "claim/{name} does not exist in namespace {}: the hold has ended or was released, or the name is wrong; start a new hold",
+            claims.namespace()
+        ),
+    )
+}
+
+/// Returns an error that names the claim's owner, if that is not the current user.
+async fn other_user(claims: &Claims, claim: &ClaimVersion) -> Option<CliError> {
+    let (owner, user) = (&claim.spec.user, claims.user().await.ok()?);
+    (*owner != user).then(|| {
+        with_exit_code(
+            exit::REFUSED,
+            format!(
+                "cannot extend claim/{}: it belongs to {owner:?}, and you are {user:?}; log in as that user. If your user name changes with each login, as on EKS, set a fixed role_session_name",
+                claim.name
+            ),
+        )
+    })
+}

@@ -1,0 +1,389 @@
+//! Queues a new hold or resumes an existing one, waits for the grant, and cancels on failure.
+//!
+//! The claim is created with an end time that has already passed, and gets the real one only after
+//! the grant. If this process dies while waiting, the controller therefore revokes the grant after
+//! 15 s.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+
+use super::claims::{Claims, failed, once, retry, retry_delay};
+use super::end_time::{self, Hold};
+use super::manifest;
+use crate::api::ClaimPhase;
+use crate::cli::args::{ObjectName, Scope};
+use crate::cli::commands::run::acquire_error::to_cli_error;
+use crate::cli::commands::run::backend::{Backend, Detail, limit_key};
+use crate::cli::commands::run::request_args::ValidatedRequest;
+use crate::cli::commands::run::signals::Signals;
+use crate::cli::error::{CliError, with_exit_code};
+use crate::cli::exit;
+use crate::cli::query::limits;
+use crate::client::store::{ClaimVersion, NewClaim, StoreError};
+use crate::client::{AcquireError, Store as _, TryAcquireError, random};
+use crate::ledger::Reason;
+
+/// How often a waiting claim is read, in case the watch has stalled. Must be well below the time
+/// allowed for confirming a grant.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How long `--timeout 0` waits for the controller's decision.
+const TRY_ONCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for checking that the server responds, and for cancelling the claim.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before reading a claim again that another client or the controller is changing.
+const CONFLICT_DELAY: Duration = Duration::from_millis(300);
+/// How often a lock that is created on demand may be deleted as idle before the claim finds it.
+const RECREATIONS_MAX: usize = 3;
+
+/// One attempt to acquire a hold.
+pub(super) struct Waiter<'a> {
+    backend: &'a Backend,
+    scope: &'a Scope,
+    claims: OnceCell<Claims>,
+    name: String,
+    /// Whether the user chose the name, so that other commands may be using the same claim.
+    has_id: bool,
+    /// The session of the claim to cancel on failure, once such a claim may exist.
+    session: RefCell<Option<String>>,
+    /// Whether this command found a hold that an earlier one had confirmed.
+    is_extending: Cell<bool>,
+    /// The controller's explanation, if the claim is waiting for something other than capacity.
+    reported: RefCell<Option<String>>,
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(backend: &'a Backend, scope: &'a Scope, id: Option<&ObjectName>) -> Self {
+        Self {
+            backend,
+            scope,
+            claims: OnceCell::new(),
+            name: id.map_or_else(manifest::random_name, |id| str::to_owned(id)),
+            has_id: id.is_some(),
+            session: RefCell::default(),
+            is_extending: Cell::new(false),
+            reported: RefCell::default(),
+        }
+    }
+
+    /// Waits for the grant, and sets the end time to `duration` after it.
+    pub(super) async fn acquire(
+        &self,
+        request: &ValidatedRequest,
+        duration: Duration,
+    ) -> Result<Hold, CliError> {
+        let since = Instant::now();
+        let request = self.backend.prepare(request).await?;
+        let claims = Claims::open(self.scope).await?;
+        let claims = self.claims.get_or_init(|| claims);
+        let granting = async {
+            check_lease_durations(claims, &request, duration).await?;
+            self.granted(claims, &request).await
+        };
+        let timeout = match request.timeout {
+            Some(Duration::ZERO) => TRY_ONCE_TIMEOUT,
+            timeout => timeout.unwrap_or(Duration::MAX),
+        };
+        let Ok(claim) = tokio::time::timeout(timeout, granting).await else {
+            return Err(self.timed_out(claims, &request, since.elapsed()).await);
+        };
+        end_time::extend(claims, &self.name, Some(&claim?.uid), duration).await
+    }
+
+    /// Explains in one line why the claim is still waiting.
+    pub(super) async fn explain(
+        &self,
+        request: &ValidatedRequest,
+        waited: Duration,
+        detail: Detail,
+    ) -> String {
+        let reported = self.reported.borrow().clone();
+        self.backend
+            .explain_claim(request, reported, waited, detail)
+            .await
+    }
+
+    async fn granted(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+    ) -> Result<ClaimVersion, CliError> {
+        let mut recreations = 0;
+        loop {
+            for lock in request
+                .mentions
+                .iter()
+                .filter_map(|it| request.on_demand_lock(it))
+            {
+                if let Err(error) = lock.create(&claims.store).await {
+                    return Err(to_cli_error(&claims.server, request, error.into()).await);
+                }
+            }
+            let claim = self.enqueue(claims, request).await?;
+            let claim = self.decided(claims, request, claim).await?;
+            if claim.status.phase == ClaimPhase::Granted && !claim.is_ending() {
+                return Ok(claim);
+            }
+            let is_missing = Reason::parse(&claim.status.reason) == Reason::LimitNotFound;
+            if !is_missing || request.on_demand.is_empty() || recreations == RECREATIONS_MAX {
+                return Err(self.not_granted(claims, request, claim).await);
+            }
+            recreations += 1;
+        }
+    }
+
+    /// Creates the claim, or returns an existing one that this command continues.
+    async fn enqueue(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+    ) -> Result<ClaimVersion, CliError> {
+        let session = format!("{:016x}", random::bits() >> 64);
+        let spec = manifest::spec(request, claims.user().await?, session, claims.now().await?);
+        let new = NewClaim {
+            name: self.name.as_str().into(),
+            spec: Box::new(spec),
+        };
+        loop {
+            match claims.get(&self.name).await? {
+                // The response to an earlier create was lost.
+                Some(claim) if claim.spec.session == new.spec.session => {
+                    return end_time::ensure_stored(&claim).map(|()| claim);
+                }
+                Some(claim) if claim.is_ending() => remove_ended(claims, &claim).await?,
+                Some(_) if !self.has_id => {
+                    let message =
+                        format!("claim/{} already exists; run the command again", self.name);
+                    return Err(with_exit_code(exit::FAILED, message));
+                }
+                Some(claim) => {
+                    manifest::ensure_same_hold(&claim, &new.spec, claims.namespace())?;
+                    self.is_extending.set(claim.spec.renew.seq > 0);
+                    self.session.replace(Some(claim.spec.session.clone()));
+                    return Ok(claim);
+                }
+                None => {
+                    self.session.replace(Some(new.spec.session.clone()));
+                    match retry(async || claims.store.create(&new).await).await {
+                        Ok(claim) => return end_time::ensure_stored(&claim).map(|()| claim),
+                        Err(StoreError::Exists(_)) => {}
+                        Err(error) => return Err(not_created(claims, error).await),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Waits until the claim is no longer pending, and returns its last version.
+    async fn decided(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+        mut claim: ClaimVersion,
+    ) -> Result<ClaimVersion, CliError> {
+        // The controller does not time out a claim that an earlier command created without one.
+        let waits =
+            request.timeout != Some(Duration::ZERO) || claim.spec.timeout_seconds == Some(0);
+        // Polling the watch also refreshes the credentials, and transfers the claim if that changes
+        // the user name.
+        let mut changes = claims.store.watch(&claim.spec.session);
+        while waits && claim.status.phase == ClaimPhase::Pending && !claim.is_ending() {
+            // A change and the timeout both lead to a read.
+            let _ = tokio::time::timeout(POLL_INTERVAL, changes.next()).await;
+            match once(claims.store.get(&self.name)).await {
+                Ok(Some(next)) if next.uid == claim.uid => claim = next,
+                Ok(_) => claim.deleting = true,
+                Err(error) => {
+                    let Some(delay) = retry_delay(&error) else {
+                        return Err(failed(
+                            &format!("failed to read claim/{}", self.name),
+                            error,
+                        ));
+                    };
+                    self.reported.replace(Some(error.to_string()));
+                    tokio::time::sleep(delay).await;
+                    continue;
+                }
+            }
+            let reason = Reason::parse(&claim.status.reason);
+            let is_other = !reason.is_capacity() && claim.status.phase == ClaimPhase::Pending;
+            let message = Some(claim.status.message.clone());
+            self.reported
+                .replace(message.filter(|it| is_other && !it.is_empty()));
+        }
+        Ok(claim)
+    }
+
+    /// Returns the error for a claim that will not be granted.
+    async fn not_granted(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+        claim: ClaimVersion,
+    ) -> CliError {
+        let (summary, is_ending) = (request.to_string(), claim.is_ending());
+        let (reason, detail) = (claim.status.reason, claim.status.message);
+        let error = match claim.status.phase {
+            ClaimPhase::Denied if Reason::parse(&reason) == Reason::LimitNotFound => {
+                AcquireError::Missing {
+                    request: summary,
+                    detail,
+                }
+                .into()
+            }
+            ClaimPhase::Denied => AcquireError::Denied {
+                request: summary,
+                reason,
+                detail,
+            }
+            .into(),
+            phase if phase == ClaimPhase::TimedOut || !is_ending => TryAcquireError::Full {
+                request: summary,
+                detail: self
+                    .backend
+                    .obstacles(request, Duration::ZERO, Detail::Full)
+                    .await,
+            },
+            phase => {
+                let cause = match phase {
+                    ClaimPhase::Revoked => "expired before this command could confirm the grant",
+                    _ => "was released or deleted while it was waiting",
+                };
+                let message = format!("{summary} is not held: claim/{} {cause}", self.name);
+                return with_exit_code(exit::FAILED, message);
+            }
+        };
+        to_cli_error(&claims.server, request, error).await
+    }
+
+    async fn timed_out(
+        &self,
+        claims: &Claims,
+        request: &ValidatedRequest,
+        waited: Duration,
+    ) -> CliError {
+        let probe = tokio::time::timeout(CLEANUP_TIMEOUT, claims.store.get(&self.name)).await;
+        if matches!(probe, Err(_) | Ok(Err(StoreError::Unknown(_)))) {
+            let message = format!("failed to hold {request}: the API server is not responding");
+            return with_exit_code(exit::FAILED, message);
+        }
+        let detail = match self.reported.take() {
+            Some(reported) => reported,
+            None => self.backend.obstacles(request, waited, Detail::Full).await,
+        };
+        let error = AcquireError::Timeout {
+            request: request.to_string(),
+            waited,
+            detail,
+        };
+        to_cli_error(&claims.server, request, error.into()).await
+    }
+
+    /// Releases the claim after a failure, and returns `error`. If the claim may remain, the
+    /// message includes the command that releases it.
+    pub(super) async fn cancel(&self, error: CliError, signals: &mut Signals) -> CliError {
+        let (Some(claims), Some(session)) = (self.claims.get(), self.session.take()) else {
+            return error;
+        };
+        // The hold remains, so only the message of an interruption needs a correction.
+        if self.is_extending.get() && !matches!(error, CliError::Killed { .. }) {
+            return error;
+        }
+        let releasing = tokio::time::timeout(CLEANUP_TIMEOUT, self.release(claims, &session));
+        if matches!(signals.unless_interrupted(releasing).await, Some(Ok(true))) {
+            return error;
+        }
+        let remedy = format!(
+            "claim/{name} may still be waiting or held; run `sluice release claim/{name} -n {}`",
+            claims.namespace(),
+            name = self.name
+        );
+        match error {
+            CliError::Killed { signal, .. } => CliError::Killed {
+                signal,
+                message: format!("interrupted: {remedy}"),
+            },
+            error => with_exit_code(error.code(), format!("{error}. The {remedy}")),
+        }
+    }
+
+    /// Releases the claim if it has this session. Returns `false` if it may remain.
+    async fn release(&self, claims: &Claims, session: &str) -> bool {
+        loop {
+            let claim = match retry(async || claims.store.get(&self.name).await).await {
+                Ok(Some(claim)) if claim.spec.session == session && !claim.is_ending() => claim,
+                Ok(_) => return true,
+                Err(_) => return false,
+            };
+            let seq = claim.spec.renew.seq;
+            // Another command with the same `--id` may have reported success.
+            if self.has_id && seq > 0 {
+                return false;
+            }
+            match retry(async || claims.store.release_after(&claim.at(), seq).await).await {
+                Ok(_) | Err(StoreError::NotFound(_)) => return true,
+                Err(StoreError::Refused(_)) => tokio::time::sleep(CONFLICT_DELAY).await,
+                Err(_) => return false,
+            }
+        }
+    }
+}
+
+/// Fails if a readable limit or lock would cap the lease below `duration`, so that the user does
+/// not learn this only after the wait.
+async fn check_lease_durations(
+    claims: &Claims,
+    request: &ValidatedRequest,
+    duration: Duration,
+) -> Result<(), CliError> {
+    for mention in &request.mentions {
+        let target = limit_key(mention, claims.namespace());
+        let object = limits::find(&claims.server, &target).await.ok().flatten();
+        let lease = object.and_then(|it| it.data["spec"]["leaseDurationSeconds"].as_u64());
+        if let Some(seconds) = lease.filter(|it| *it < duration.as_secs()) {
+            return Err(end_time::too_long(&target.to_string(), seconds));
+        }
+    }
+    Ok(())
+}
+
+/// Deletes a claim that has ended, to free its name.
+async fn remove_ended(claims: &Claims, claim: &ClaimVersion) -> Result<(), CliError> {
+    // A controller that misses the release would treat the deleted claim as a holder that has
+    // vanished, and retain its slots for a whole lease.
+    if !claim.status.phase.is_final() || claim.deleting {
+        tokio::time::sleep(CONFLICT_DELAY).await;
+        return Ok(());
+    }
+    match retry(async || claims.store.delete(&claim.name, &claim.uid).await).await {
+        Ok(()) | Err(StoreError::NotFound(_)) => Ok(()),
+        Err(StoreError::Refused(_))
+            if claims
+                .get(&claim.name)
+                .await?
+                .is_none_or(|it| it.uid != claim.uid) =>
+        {
+            Ok(())
+        }
+        Err(error) => {
+            let what = format!("failed to replace claim/{}, which has ended", claim.name);
+            Err(failed(&what, error))
+        }
+    }
+}
+
+async fn not_created(claims: &Claims, error: StoreError) -> CliError {
+    let namespace = claims.namespace();
+    if !matches!(error, StoreError::NotFound(_)) {
+        return failed(
+            &format!("failed to create a claim in namespace {namespace}"),
+            error,
+        );
+    }
+    let message = match limits::namespace_is_missing(&claims.server, namespace).await {
+        true => limits::no_namespace(namespace).to_string(),
+        false => "failed to create a claim: Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster".to_owned(),
+    };
+    with_exit_code(exit::REFUSED, message)
+}

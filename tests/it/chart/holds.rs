@@ -1,0 +1,64 @@
+//! Hold scenario for an installed release: users who have only the claimer role, under the
+//! admission policies.
+
+use std::path::Path;
+
+use super::helm::RELEASE;
+use super::scenarios::Space;
+
+/// Runs `sluice` with this kubeconfig. Returns its exit code and all of its output.
+async fn sluice(space: &Space, kubeconfig: &Path, line: &str) -> (Option<i32>, String) {
+    let mut command = tokio::process::Command::from(space.sluice_here(line));
+    let output = command
+        .env("KUBECONFIG", kubeconfig)
+        .output()
+        .await
+        .unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat());
+    (output.status.code(), text.unwrap())
+}
+
+/// The two users are two logins of one role on EKS, where the session is part of the user name.
+pub(super) async fn a_hold_belongs_to_its_user(space: &Space) {
+    space.limit("staging", 1).await;
+    space.kubectl(&format!(
+        "create rolebinding developers --clusterrole={RELEASE}-claimer --group=developers"
+    ));
+    let login = |name| space.plane().kubeconfig_as(name, &["developers"]).unwrap();
+    let (first, second) = (login("dev-session-1"), login("dev-session-2"));
+    let is_bound = async || sluice(space, &first, "get staging").await.0 == Some(0);
+    space.eventually("the role to be bound", is_bound).await;
+    let hold = "hold staging --for 1h --id demo";
+    for (user, line, code, text) in [
+        (&first, hold, 0, "claim/demo holds staging until"),
+        (&first, "hold claim/demo --for 2h", 0, "claim/demo holds"),
+        (
+            &second,
+            "hold claim/demo --for 3h",
+            123,
+            "role_session_name",
+        ),
+        (&second, hold, 123, "belongs to \"dev-session-1\""),
+        (
+            &second,
+            "release claim/demo",
+            1,
+            "belongs to \"dev-session-1\"",
+        ),
+        (&second, "hold staging --for 1h --timeout 1s", 124, "demo"),
+        (
+            &first,
+            "hold lock/new --create --for 1h",
+            123,
+            "sluice-admin",
+        ),
+        (&first, "release claim/demo", 0, "its slots are free"),
+    ] {
+        let (found, output) = sluice(space, user, line).await;
+        assert!(
+            found == Some(code) && output.contains(text),
+            "{line}: {found:?}: {output}"
+        );
+    }
+    space.holders("staging", []).await;
+}

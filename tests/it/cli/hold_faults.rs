@@ -1,0 +1,72 @@
+//! Tests `sluice hold` with lost responses, a local clock that differs from the server's, and CRDs
+//! that predate holds.
+
+use jiff::SignedDuration;
+use serde_json::json;
+
+use super::hold::{ends_in_hours, expect, outcome};
+use super::http_proxy::HttpProxy;
+use crate::support::{World, dry_run};
+
+#[tokio::test]
+async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
+    let world = World::with_limit("cli-hold-lost", "staging", 2).await;
+    let proxy = HttpProxy::start(&world);
+    let hold = async |line: &str, lose: &[&'static str], code| {
+        proxy.faults().lose = lose.to_vec();
+        let (found, stderr) = outcome(proxy.sluice(&world, &format!("hold {line}"))).await;
+        assert_eq!(found, Some(code), "{line}: {stderr}");
+        assert_eq!(proxy.faults().lose, [""; 0], "{line}");
+    };
+    hold("staging --for 1h", &["POST", "PATCH"], 0).await;
+    let [claim] = world.all_claims().await.try_into().unwrap();
+    let name = claim.metadata.name.unwrap();
+    ends_in_hours(&world, &name, 1).await;
+    hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"], 0).await;
+    ends_in_hours(&world, &name, 2).await;
+
+    // The release after the timeout loses its response too.
+    hold(
+        "staging=2 --for 1h --timeout 3s --id late",
+        &["POST", "PATCH"],
+        124,
+    )
+    .await;
+    world.claim_gone("late").await;
+
+    // To the command, the server's clock is three hours ahead of its own.
+    proxy.faults().clock_offset = SignedDuration::from_hours(3);
+    hold("staging --for 1h --id ahead", &[], 0).await;
+    ends_in_hours(&world, "ahead", 4).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn crds_that_prune_the_end_time_fail_the_command_and_leave_nothing_held() {
+    let world = World::plan("cli-hold-crd").on_api_server().await;
+    let world = world.begin().await;
+    let field =
+        "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/renew/properties/until";
+    let older = json!([{"op": "remove", "path": field}]);
+    world.kubectl(&format!(
+        "patch crd slotclaims.sluice.dev --type=json -p '{older}'"
+    ));
+    let probe = json!({
+        "metadata": {"name": "probe"},
+        "spec": {"slots": [{"limit": "staging"}], "renew": {"until": "2030-01-01T00:00:00Z"}},
+    });
+    let probe = serde_json::from_value(probe).unwrap();
+    world
+        .eventually("the older CRD to be loaded", async || {
+            let stored = world.claims().create(&dry_run(), &probe).await;
+            stored.is_ok_and(|it| !it.spec.is_hold())
+        })
+        .await;
+    world.limit("staging", 1).await;
+    for line in ["staging --for 4h", "staging --for 5m --id ci-7"] {
+        expect(&world, line, 125, "CRDs do not support holds").await;
+        assert!(world.all_claims().await.iter().all(|it| it.spec.release));
+        world.holders("staging", []).await;
+    }
+    world.finish().await;
+}

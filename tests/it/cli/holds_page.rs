@@ -1,0 +1,57 @@
+//! Runs the commands in docs/holds.md, and checks that they behave as documented.
+
+use super::hold::ends_in_hours;
+use crate::support::{Shell, World, commands, text_of};
+
+const PAGE: &str = "docs/holds.md";
+/// The random name of the first hold, as the page shows it.
+const EXAMPLE: &str = "hold-7xk2p";
+
+#[tokio::test]
+async fn examples_work_as_documented() {
+    let world = World::new("cli-holds-page").await;
+    let shell = Shell::open(world.plane(), world.namespace()).await;
+    let mut name = EXAMPLE.to_owned();
+    for line in commands(PAGE).iter().filter(|it| !it.contains("$PIPELINE")) {
+        let printed = shell.run(&line.replace(EXAMPLE, &name)).await;
+        if line.starts_with("sluice hold staging") {
+            let (claim, rest) = printed.split_once(' ').unwrap();
+            claim.strip_prefix("claim/").unwrap().clone_into(&mut name);
+            assert!(
+                rest.starts_with("holds staging (amber) until "),
+                "{printed}"
+            );
+            ends_in_hours(&world, &name, 4).await;
+        } else if line.starts_with("sluice holders") {
+            assert!(
+                printed.contains(&name) && printed.contains("demo"),
+                "{printed}"
+            );
+        } else if line.starts_with("sluice hold claim/") {
+            ends_in_hours(&world, &name, 6).await;
+        }
+    }
+    assert_ne!(name, EXAMPLE);
+    world.holders("staging", []).await;
+
+    // Each job of the pipeline is a separate shell.
+    shell.install("deploy", "echo $SLUICE_LOCK_TOKENS");
+    let page = text_of(PAGE);
+    let blocks = page.split("```sh\n").skip(1);
+    let mut blocks = blocks.map(|rest| rest.split("```").next().unwrap());
+    let pipeline = blocks.find(|it| it.contains("$PIPELINE")).unwrap();
+    let [first, second, last] = pipeline
+        .split("\n\n")
+        .collect::<Vec<_>>()
+        .try_into()
+        .unwrap();
+    let job = async |script: &str| shell.run(&format!("PIPELINE=4711\n{script}")).await;
+    job(first).await;
+    world.lock_holders("production", ["ci-4711"]).await;
+    assert!(job(second).await.starts_with("production="));
+    ends_in_hours(&world, "ci-4711", 1).await;
+    job(last).await;
+    world.lock_holders("production", []).await;
+    assert_eq!(job(&format!("({second}); echo $?")).await, "122\n");
+    world.finish().await;
+}
