@@ -122,11 +122,12 @@ async fn what_cannot_be_counted_is_not_reported() {
 #[tokio::test]
 async fn an_uncertain_line_leaves_the_last_report_in_effect() {
     let world = World::with_limit("cli-report-lines", "matlab", 20).await;
-    world.sluice(&report(&world, "matlab", "echo desk-1 4"));
+    let folder = tempfile::tempdir().unwrap();
+    world.sluice(&report(&world, "matlab", &script(&folder, "desk-1 4")));
     let last = annotation(&world, "matlab").await.unwrap();
     assert!(last.starts_with("4 "), "{last}");
     for line in ["17", "0", "null", "10.0.0.7|17", "desk-1,17"] {
-        let error = world.sluice_fails(&report(&world, "matlab", &format!("echo {line}")));
+        let error = world.sluice_fails(&report(&world, "matlab", &script(&folder, line)));
         assert!(error.contains(&format!("{line:?} in line 1")), "{error}");
     }
     assert_eq!(annotation(&world, "matlab").await, Some(last));
