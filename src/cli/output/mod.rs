@@ -5,6 +5,7 @@
 //! stderr are not errors. Colours are used only on terminals, and `NO_COLOR` disables them.
 
 pub(super) mod format;
+pub(super) mod local_time;
 pub(super) mod table;
 
 use std::io::{ErrorKind, Write as _};
@@ -12,8 +13,7 @@ use std::io::{ErrorKind, Write as _};
 use serde::Serialize;
 
 use crate::cli::error::{CliError, render_error};
-use table::printable;
-use table::truncate;
+use table::{printable, printable_json, truncate};
 
 /// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -71,9 +71,8 @@ impl Output {
         let rendered = match self.format {
             Format::Table => text(),
             Format::Json => {
-                let mut json = serde_json::to_string_pretty(item).map_err(render_error)?;
-                json.push('\n');
-                json
+                let json = serde_json::to_string_pretty(item).map_err(render_error)?;
+                printable_json(&json) + "\n"
             }
             Format::Yaml => serde_yaml::to_string(item).map_err(render_error)?,
         };

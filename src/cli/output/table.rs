@@ -2,6 +2,8 @@
 //!
 //! User-supplied text is escaped, so it cannot inject terminal control sequences.
 
+use std::fmt::Write as _;
+
 use anstyle::{AnsiColor, Style};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
@@ -78,6 +80,20 @@ pub(in crate::cli) fn printable(text: &str) -> String {
     for character in text.chars() {
         match is_control(character) || is_invisible(character) {
             true => output.extend(character.escape_default()),
+            false => output.push(character),
+        }
+    }
+    output
+}
+
+/// Escapes the characters that JSON allows in a string but a terminal interprets. The result parses
+/// to the same value.
+pub(super) fn printable_json(json: &str) -> String {
+    let mut output = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character != '\n' && is_control(character) {
+            // Writing to a String cannot fail.
+            true => _ = write!(output, "\\u{:04x}", u32::from(character)),
             false => output.push(character),
         }
     }
@@ -200,6 +216,14 @@ mod tests {
         table.keep_if(false, "NONE");
         let plain = anstream::adapter::strip_str(&table.render()).to_string();
         assert_eq!(plain, "WHO    WHY\n名前   a\\nb\ngpu    c\n");
+    }
+
+    #[test]
+    fn json_has_no_raw_control_characters_and_keeps_its_value() {
+        let value = serde_json::json!(["a\u{9b}2J\u{7f}\u{202e}\nü"]);
+        let json = printable_json(&format!("{value:#}"));
+        assert_eq!(json, "[\n  \"a\\u009b2J\\u007f\\u202e\\nü\"\n]");
+        assert_eq!(json.parse::<serde_json::Value>().unwrap(), value);
     }
 
     #[test]

@@ -1,0 +1,57 @@
+//! Formats times in the user's time zone (`TZ`, or that of the system).
+
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
+
+use crate::ledger::{Micros, Span};
+
+/// The distance from now within which a time is displayed with seconds.
+const SECONDS_WITHIN: Span = Span::seconds(600);
+
+/// Formats a time for a reader at `now`: `18:04 CET`, with the date if that is not today, and with
+/// seconds if the time is less than ten minutes away.
+pub(in crate::cli) fn format(at: Micros, now: Micros) -> String {
+    format_in(&TimeZone::system(), at, now)
+}
+
+fn format_in(zone: &TimeZone, at: Micros, now: Micros) -> String {
+    let local = zoned(zone, at);
+    let date = match local.date() == zoned(zone, now).date() {
+        true => "",
+        false => "%Y-%m-%d ",
+    };
+    let seconds = match at.since(now).max(now.since(at)) < SECONDS_WITHIN {
+        true => ":%S",
+        false => "",
+    };
+    let pattern = format!("{date}%H:%M{seconds} %Z");
+    local.strftime(&pattern).to_string()
+}
+
+fn zoned(zone: &TimeZone, at: Micros) -> Zoned {
+    let micros = i64::try_from(at.0).unwrap_or(i64::MAX);
+    let time = Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MAX);
+    time.to_zoned(zone.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::fixtures::NOW;
+
+    #[test]
+    fn a_time_has_a_date_unless_it_is_today_and_seconds_if_it_is_near() {
+        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for (seconds, expected) in [
+            (45, "11:10:45 CET"),
+            (-45, "11:09:15 CET"),
+            (4 * 3_600, "15:10 CET"),
+            // In UTC, this is still the same day.
+            (13 * 3_600, "2026-11-22 00:10 CET"),
+            (-40 * 86_400, "2026-10-12 12:10 CEST"),
+        ] {
+            let at = Micros(NOW.0.saturating_add_signed(seconds * 1_000_000));
+            assert_eq!(format_in(&zone, at, NOW), expected);
+        }
+    }
+}
