@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use crate::cli::args::kind;
 use crate::cli::live::history::History;
 use crate::cli::live::live_snapshot::LiveSnapshot;
-use crate::cli::query::pods;
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::snapshot::Snapshot;
+use crate::cli::query::{claims, pods};
 use crate::controller::translate;
 use crate::ledger::{LimitObject, Micros};
 
@@ -100,6 +100,26 @@ pub(in crate::cli) fn claim(name: &str, minute: u32, spec: Value, status: Value)
     .unwrap()
 }
 
+/// Returns a granted hold of one slot of `gpu`, by user `ana` for `demo`, that ends at `time` today.
+pub(in crate::cli) fn hold(name: &str, time: &str) -> DynamicObject {
+    let spec = json!({
+        "slots": [{"limit": "gpu"}], "user": "ana", "holder": "demo", "leaseDurationSeconds": 86_400,
+        "renew": {"seq": 1, "until": format!("2026-11-21T{time}Z")},
+    });
+    let grant = json!({"kind": "ConcurrencyLimit", "namespace": "team", "key": "gpu",
+                       "uid": "uid-ConcurrencyLimit-gpu", "slots": 1, "token": 1});
+    let status = json!({"phase": "Granted", "attempt": 0, "grants": [grant],
+                        "leaseDurationSeconds": 86_400, "lockDelaySeconds": 0});
+    claim(name, 0, spec, status)
+}
+
+/// Returns the limit `gpu`, whose only slot is held by `claim`.
+pub(in crate::cli) fn held_limit(claim: &str) -> DynamicObject {
+    let mut gpu = limit("gpu", json!({"slots": 1}), &[(claim, 1)]);
+    gpu.data["status"]["leases"][0]["kind"] = "Claim".into();
+    gpu
+}
+
 /// Parses a limit or lock as the controller does.
 pub(in crate::cli) fn read(object: &DynamicObject) -> LimitObject {
     let kind = kind::parse(&object.types.as_ref().unwrap().kind).unwrap();
@@ -110,10 +130,14 @@ pub(in crate::cli) fn pod(object: &DynamicObject) -> RequestInfo {
     pods::read(object, None).unwrap()
 }
 
-/// Builds the snapshot that a command would read for these limits, locks and pods.
+/// Builds the snapshot that a command would read for these limits, locks, pods and claims.
 pub(in crate::cli) fn snapshot(objects: &[DynamicObject], waiting: &[DynamicObject]) -> Snapshot {
     let found = objects.iter().map(read);
-    let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(|it| Arc::new(pod(it))).collect();
+    let request = |it: &DynamicObject| match it.types.as_ref().unwrap().kind.as_str() {
+        "SlotClaim" => claims::read(it.clone(), None),
+        _ => pod(it),
+    };
+    let reads: Vec<Arc<RequestInfo>> = waiting.iter().map(request).map(Arc::new).collect();
     let views = reads.iter().map(|it| it.view.clone());
     let snapshot = Snapshot::of(found.collect(), views.collect(), Vec::new(), NOW);
     let by_uid = reads.into_iter().map(|it| (it.view.uid.clone(), it));

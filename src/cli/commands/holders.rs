@@ -8,7 +8,7 @@ use crate::cli::args::{Scope, TargetArgs};
 use crate::cli::error::CliError;
 use crate::cli::output::{self, Output};
 use crate::cli::query::named_slots::{self, PausedName};
-use crate::cli::query::request::{self, HolderInfo};
+use crate::cli::query::request::{self, HolderInfo, ReadFailure};
 use crate::cli::query::{limits, rows, unhealthy};
 use crate::controller::translate;
 use crate::ledger::{HolderKind, Micros};
@@ -22,7 +22,9 @@ Examples:
   sluice holders lock/production -o json | jq -r '.items[].name'
 
 For a named limit, the SLOT column has each holder's slot names, and paused names follow with their
-reasons. In JSON they are in pausedNames, as for `sluice limits`.")]
+reasons. In JSON they are in pausedNames, as for `sluice limits`.
+
+For a hold, USER is its owner, UNTIL its end in local time, and HOLDER its reason.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
@@ -53,13 +55,14 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     let mut notes = server.warnings([target.namespace.as_str()]).await;
     for kind in [HolderKind::Pod, HolderKind::Claim, HolderKind::Job] {
         let keys = holders(kind);
-        let known = request::lookup(&server.client, kind, &keys).await;
-        if known.len() < keys.len() {
-            notes.push(format!(
-                "you do not have permission to read some {}s, so their phases are missing",
-                kind.word()
-            ));
-        }
+        let (known, failure) = request::lookup_with_failure(&server.client, kind, &keys).await;
+        let word = kind.word();
+        notes.extend(failure.map(|failure| match failure {
+            ReadFailure::Forbidden => format!(
+                "you do not have permission to read some {word}s, so their phases are missing"
+            ),
+            other => format!("failed to read some {word}s, so their phases are missing: {other}"),
+        }));
         holder_info.extend(known);
     }
     let is_family = limit.spec.read().is_some_and(|it| it.family.is_some());
@@ -78,7 +81,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         report.unhealthy.retain(|it| it.needs_proof);
         notes.extend(unhealthy::messages(&report.unhealthy));
     }
-    let items = rows::holders(&limit, &holder_info);
+    let items = rows::holders(&limit, &holder_info, now);
     for (kind, until) in [
         (
             "Job",
@@ -86,7 +89,7 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         ),
         (
             "SlotClaim",
-            "a claim that was deleted without a release keeps its slots until its lease would have expired",
+            "a claim that was deleted without a release keeps its slots until its lease or hold would have expired",
         ),
     ] {
         let is_gone = |it: &rows::HolderRow| it.phase.as_deref() == Some("Gone");

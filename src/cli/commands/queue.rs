@@ -11,9 +11,10 @@ use crate::cli::error::CliError;
 use crate::cli::output::format;
 use crate::cli::output::table::{Cell, Table, Tone};
 use crate::cli::output::{self, Format, Output};
+use crate::cli::query::overtaking::Overtakable;
 use crate::cli::query::request_status::request_status;
 use crate::cli::query::snapshot::Snapshot;
-use crate::cli::query::{limits, named_slots, request, rows};
+use crate::cli::query::{holds, limits, named_slots, request, rows};
 use crate::ledger::{
     HolderKind, LimitKey, Micros, Reason, RequestPhase, RequestStatus, Span, Waiter,
 };
@@ -31,7 +32,8 @@ Examples:
 
 The queue is computed from the pods and claims that are currently waiting. It is ordered by priority, then by the slots that
 the namespace holds (only with `sharing: Fair`), then by age. Clients that pool slots for reuse queue behind those that pool fewer.
-POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.")]
+POSITION is empty for a request that cannot be granted even when slots are free; see BLOCKED-BY for the reason.
+OVERTAKABLE appears if later requests can be granted before a request, and says which ones and until when.")]
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     named: TargetArgs,
@@ -64,9 +66,12 @@ pub(in crate::cli) struct QueueRow {
     /// Key of the limit or lock that the request is waiting for: the queried one, or one of its
     /// per-worker limits.
     key: String,
-    /// Holder description (`spec.holder`). Only for a claim.
+    /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<String>,
+    /// User who owns the hold. Only for a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
     /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
@@ -80,6 +85,8 @@ pub(in crate::cli) struct QueueRow {
     priority: i32,
     /// Time at which the request started waiting.
     since: String,
+    #[serde(flatten)]
+    overtakable: Overtakable,
     /// `Waiting`, `Granting` (its slots are free) or `Aborting` (its previous grant is being
     /// cancelled).
     state: &'static str,
@@ -142,6 +149,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         if let Some(state) = snapshot.limits.get(&key).and_then(rows::halted_state) {
             output::print_notes(&[format!("{key} is {state}; nothing is being granted")]);
         }
+        notes.extend(holds::lines(
+            &holds::of_limit(&snapshot, &key),
+            snapshot.now,
+        ));
     }
     arguments.output.list(&items, &notes, || {
         table(snapshot.now, &key, &items, &waiters)
@@ -167,11 +178,13 @@ fn row(snapshot: &Snapshot, waiter: &Waiter) -> QueueRow {
         uid: waiter.uid.to_string(),
         key: waiter.limit.short(),
         holder: read.and_then(|it| it.holder.clone()),
+        user: holds::user_and_end(read.map(|it| &**it), snapshot.now).0,
         owner: read.and_then(|it| it.owner.clone()),
         slots,
         mode,
         priority: waiter.priority,
         since: format::time(waiter.arrival),
+        overtakable: Overtakable::of(snapshot, &waiter.uid, status.reason()),
         state: status.state,
         reason: status.reason,
         message: status.message,
@@ -191,8 +204,9 @@ fn is_overdue(snapshot: &Snapshot, waiter: &Waiter) -> bool {
 }
 
 fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) -> String {
-    let mut table =
-        Table::new("POSITION NAMESPACE NAME KEY WANTS PRIORITY WAITING HOLDER BLOCKED-BY");
+    let mut table = Table::new(
+        "POSITION NAMESPACE NAME KEY WANTS PRIORITY WAITING OVERTAKABLE USER HOLDER BLOCKED-BY",
+    );
     for (item, waiter) in items.iter().zip(waiters) {
         let tone = match item.needs_attention {
             true => Tone::Bad,
@@ -207,6 +221,8 @@ fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) ->
             waiter.amount.map(format::amount).unwrap_or_default().into(),
             item.priority.to_string().into(),
             format::age(now, waiter.arrival).into(),
+            item.overtakable.cell(now).unwrap_or_default().into(),
+            item.user.as_deref().unwrap_or_default().into(),
             item.holder.as_deref().unwrap_or_default().into(),
             Cell::toned(format!("{}: {}", item.reason, item.brief), tone),
         ]);
@@ -214,6 +230,9 @@ fn table(now: Micros, key: &LimitKey, items: &[QueueRow], waiters: &[Waiter]) ->
     let (own, short) = (key.namespace.as_str(), key.short());
     table.keep_if(items.iter().any(|it| it.namespace != own), "NAMESPACE");
     table.keep_if(items.iter().any(|it| it.key != short), "KEY");
+    let is_overtakable = |it: &QueueRow| it.overtakable != Overtakable::default();
+    table.keep_if(items.iter().any(is_overtakable), "OVERTAKABLE");
+    table.keep_if(items.iter().any(|it| it.user.is_some()), "USER");
     table.keep_if(items.iter().any(|it| it.holder.is_some()), "HOLDER");
     table.render()
 }

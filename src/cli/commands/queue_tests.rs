@@ -228,3 +228,42 @@ fn a_program_that_keeps_slots_stands_behind_a_pod_that_came_later() {
     let names = rows_of(&found, "gpu").into_iter().map(|it| it.name);
     assert_eq!(names.collect::<Vec<_>>(), ["pod", "wants-more"]);
 }
+
+/// The current time in these tests is 10:10.
+#[test]
+fn a_request_that_can_be_overtaken_has_the_overtakers_and_the_end() {
+    let spec = json!({"slots": 3, "reserveAfterSeconds": 300});
+    let limits = [
+        limit("gpu", spec, &[("holder", 2)]),
+        limit("db", json!({"slots": 1}), &[("holder", 1)]),
+    ];
+    let key = target::parse("gpu", false, "team").unwrap();
+    for (requested, minute, by, until) in [
+        (
+            "gpu=2",
+            8,
+            json!("SamePriority"),
+            json!("2026-11-21T10:13:00Z"),
+        ),
+        ("gpu=2", 1, Value::Null, Value::Null),
+        (
+            "gpu, db",
+            8,
+            json!("AnyPriority"),
+            json!("2026-11-21T10:13:00Z"),
+        ),
+    ] {
+        let found = snapshot(&limits, &[waiting("pod", minute, slots(requested))]);
+        let waiters = found.ledger.waiters(&key);
+        let rows = queue(&found, &waiters);
+        let row = json!(rows[0]);
+        assert_eq!(
+            [&row["overtakableBy"], &row["overtakableUntil"]],
+            [&by, &until],
+            "{row}"
+        );
+        assert_eq!(rows[0].message.contains("overtake"), !by.is_null(), "{row}");
+        let text = table(found.now, &key, &rows, &waiters);
+        assert_eq!(text.contains("priority until "), !by.is_null(), "{text}");
+    }
+}

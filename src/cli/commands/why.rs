@@ -15,10 +15,12 @@ use crate::cli::output::table::{Table, printable, styled};
 use crate::cli::output::{self, Format, Output};
 use crate::cli::query::controller_health::is_controller_absent;
 pub(in crate::cli) use crate::cli::query::explain::Explanation;
-use crate::cli::query::explain::{State, describe_state, explain, holders, rollout};
+use crate::cli::query::explain::advice::Advice;
+use crate::cli::query::explain::{State, describe_state, explain, holders, template};
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::snapshot::Snapshot;
 use crate::ledger::{Ask, HolderKind};
+use lookup::Found;
 
 /// Arguments of `sluice why`.
 #[derive(Debug, clap::Args)]
@@ -28,15 +30,15 @@ Examples:
   sluice why -n team pod/render-2whwv
   sluice why job/render                  explain the Job, or its longest-waiting pod
   sluice why claim/nightly-import
-  sluice why lock/production             list unhealthy holders of a lock (or of climit/NAME)
+  sluice why lock/production             describe the holders of a lock (or of climit/NAME)
   sluice why render-2whwv -o json | jq -r .reason
 
 The message names holders that have terminated, cannot start, or are on a node that is not ready, if you can read their pods.
-For a limit or lock, the JSON has only kind, namespace, name, reason, message and notes.")]
+For a limit or lock, the JSON has only kind, namespace, name, reason, message, holds and notes.")]
 pub(in crate::cli) struct Arguments {
     /// Object to explain: NAME, pod/NAME, claim/NAME, a workload (job/NAME, deploy/NAME,
     /// deployment.apps/NAME), or a limit or lock (climit/NAME, lock/NAME). A bare NAME refers to a
-    /// pod if one exists, otherwise to a claim.
+    /// pod if one exists, otherwise to a claim, a limit or a lock, in that order.
     #[arg(value_name = "POD|CLAIM")]
     subject: String,
     /// Value of the controller's --max-priority: the highest priority that sluice.dev/priority can
@@ -54,11 +56,16 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
     if prefix.and_then(kind::parse).is_some() {
         let server = arguments.scope.open().await?;
         let key = target::parse(&arguments.subject, false, &server.namespace)?;
-        return limit::run(&server, &key, &arguments.output).await;
+        return limit::run(&server, &key, Vec::new(), &arguments.output).await;
     }
     let subject = lookup::WhyTarget::parse(&arguments.subject)?;
     let server = arguments.scope.open().await?;
-    let (read, note) = lookup::read(&server, &subject, arguments.max_priority).await?;
+    let (read, note) = match lookup::read(&server, &subject, arguments.max_priority).await? {
+        Found::Request(read, note) => (*read, note),
+        Found::Limit(key, notes) => {
+            return limit::run(&server, &key, notes, &arguments.output).await;
+        }
+    };
     let namespaces = relevant_namespaces(&read, &server.namespace);
     let extra = vec![read.clone()];
     let mut snapshot = Snapshot::read(&server, &namespaces, extra, arguments.max_priority).await?;
@@ -74,12 +81,12 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         explanation.notes.splice(0..0, warnings);
     }
     explanation.notes.extend(note);
-    if let Some(remedy) = rollout::advice(&server, &read, &snapshot).await {
-        explanation.message.push_str(&remedy);
+    if explanation.state == State::NotOurs {
+        explanation.append(template::misplaced(&server, &read).await.as_slice());
     }
     if explanation.state == State::Waiting {
-        let blocking = holders::blocking(&server, &read, &snapshot).await;
-        explanation.message.extend(blocking);
+        let advice = Advice::for_waiting(&server, &read, &snapshot).await;
+        advice.add_to(&mut explanation);
     } else {
         let is_workload = matches!(subject, lookup::WhyTarget::Workload(_));
         holders::add_to_holder(&mut explanation, &server, &read, &snapshot, is_workload).await;
@@ -122,8 +129,8 @@ fn text(explanation: &Explanation, snapshot: &Snapshot, pod: &RequestInfo) -> St
     if let Some(command) = &explanation.command {
         let _ = writeln!(out, "suggested fix: {command}");
     }
-    if let Some(holder) = &explanation.holder {
-        let _ = writeln!(out, "requested by {holder}");
+    for line in explanation.requester_and_holds(snapshot.now) {
+        let _ = writeln!(out, "{line}");
     }
     if explanation.limits.is_empty() {
         return out;

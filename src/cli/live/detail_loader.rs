@@ -1,6 +1,6 @@
 //! Loads details on demand for the open view.
 //!
-//! For a pod or Job, the details are the latest controller event and advice about its Deployment.
+//! For a pod or Job, the details are the latest controller event and advice about its workload.
 //! Pods that Sluice does not manage are not watched, so they are read here too; a search finds them
 //! only by their full name. For the overview, the details are the pods whose updates the API server
 //! rejects, which only events reveal. Tested in `tests/it/cli/live.rs` and
@@ -19,7 +19,7 @@ use super::views::Route;
 use super::watches::Live;
 use crate::cli::args::Server;
 use crate::cli::query::events::{self, EventSummary};
-use crate::cli::query::explain::{holders, rollout};
+use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::pods;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::ledger::{HolderKind, Name, Uid};
@@ -37,7 +37,7 @@ pub(super) struct DetailCache {
     /// The latest event of each pod or Job.
     pub(super) events: BTreeMap<Uid, EventSummary>,
     /// Advice to append to the message of each pod.
-    pub(super) advice: BTreeMap<Uid, String>,
+    pub(super) advice: BTreeMap<Uid, Advice>,
     /// Unmanaged pods, with the time at which they were read.
     unmanaged: BTreeMap<ObjectKey, (Instant, Arc<RequestInfo>)>,
 }
@@ -141,12 +141,11 @@ impl Live {
             clock: self.clock.clone(),
             namespace: key.0.to_string(),
         };
-        let (latest, advice, blocking) = tokio::join!(
+        let (latest, advice) = tokio::join!(
             events::last(&self.client, [target]),
-            rollout::advice(&server, &read, &snapshot.cluster),
-            holders::blocking(&server, &read, &snapshot.cluster),
+            Advice::for_waiting(&server, &read, &snapshot.cluster),
         );
-        let advice = advice.into_iter().chain(blocking).reduce(|a, b| a + &b);
+        let advice = Some(advice).filter(|it| !it.clauses.is_empty());
         self.update_cache(|cache| {
             let is_new = cache.details.advice.get(uid) != advice.as_ref();
             match advice {

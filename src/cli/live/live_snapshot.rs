@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use super::cache::ObjectCache;
 use super::history::History;
 use super::watches::Live;
-use crate::cli::query::claims::affects_order;
+use crate::cli::query::claims::{affects_order, is_described};
+use crate::cli::query::explain::advice::Advice;
 use crate::cli::query::limits::has_namespace_selector;
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::snapshot::Snapshot;
@@ -42,7 +43,7 @@ pub(in crate::cli) struct LiveSnapshot {
     pub(in crate::cli) waits: BTreeMap<LimitKey, Wait>,
     pub(in crate::cli) history: History,
     /// Advice to append to the messages of individual pods.
-    pub(in crate::cli) advice: BTreeMap<Uid, String>,
+    pub(in crate::cli) advice: BTreeMap<Uid, Advice>,
 }
 
 /// The way in which a snapshot is out of date.
@@ -150,12 +151,13 @@ impl LiveSnapshot {
             );
         }
         // A holder that has a lease in a status does not affect other requests, unless it is a
-        // pooled claim.
+        // pooled claim, or their messages describe it.
         let statuses = limits.iter().filter_map(|limit| limit.status.read());
         let leases = statuses.flat_map(|status| status.entries());
         let counted: BTreeSet<&Uid> = leases.map(|lease| &lease.uid).collect();
-        let matters =
-            |it: &&Arc<RequestInfo>| affects_order(&it.view) || !counted.contains(&it.view.uid);
+        let matters = |it: &&Arc<RequestInfo>| {
+            affects_order(&it.view) || is_described(&it.view) || !counted.contains(&it.view.uid)
+        };
         let views = requests.values().filter(matters);
         let views = views.map(|it| it.view.clone()).collect();
         let cluster = Snapshot {

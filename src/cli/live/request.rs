@@ -49,12 +49,18 @@ pub(super) fn request_detail(snapshot: &LiveSnapshot, read: &RequestInfo) -> Req
     let (brief, holders) = shortfall.unwrap_or_default();
     let advice = snapshot.advice.get(&read.view.uid);
     let advice = advice.filter(|_| answer.state == State::Waiting);
-    answer.message.push_str(advice.map_or("", String::as_str));
+    if let Some(advice) = advice {
+        advice.add_to(&mut answer);
+    }
+    let overtaking = snapshot.cluster.ledger.overtaking(&read.view.uid);
+    let omitted = overtaking.iter().map(ToString::to_string);
+    let omitted = omitted.chain(read.unknown_annotation.clone());
+    let omitted = omitted.chain(advice.into_iter().flat_map(|it| it.clauses.clone()));
     RequestDetail {
         how,
         owner: read.owner.clone().or_else(|| read.holder.clone()),
         brief,
-        advice: advice.map(|it| it.trim_start_matches("; ").to_owned()),
+        advice: omitted.reduce(|all, clause| format!("{all}; {clause}")),
         holders,
         answer,
     }

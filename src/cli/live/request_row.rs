@@ -7,11 +7,12 @@ use serde::Serialize;
 
 use super::live_snapshot::LiveSnapshot;
 use crate::cli::output::format::{self, Time};
+use crate::cli::query::overtaking::Overtakable;
 use crate::cli::query::request::RequestInfo;
 use crate::cli::query::request_status::request_status;
-use crate::cli::query::{named_slots, rows};
+use crate::cli::query::{holds, named_slots, rows};
 use crate::ledger::{
-    Amount, LimitKey, LimitObject, RequestPhase, RequestState, RequestStatus, Waiter,
+    Amount, LimitKey, LimitObject, Micros, RequestPhase, RequestState, RequestStatus, Waiter,
 };
 
 /// The maximum number of rows in a table. The remaining objects are reachable through search.
@@ -29,6 +30,12 @@ pub(in crate::cli) struct RequestRow {
     /// The owner of a pod, or the holder description of a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
+    /// The user who owns a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) user: Option<String>,
+    /// The end time of a granted hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) until: Option<Time>,
     pub(in crate::cli) count: usize,
     /// The total slots of all requests in the row. Absent for a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,13 +63,16 @@ pub(in crate::cli) struct RequestRow {
 }
 
 impl RequestRow {
-    fn of(read: &RequestInfo) -> Self {
+    fn of(read: &RequestInfo, now: Micros) -> Self {
         let view = &read.view;
+        let (user, until) = holds::user_and_end(Some(read), now);
         Self {
             kind: view.kind().word(),
             namespace: view.namespace.to_string(),
             name: view.name.to_string(),
             owner: read.owner.clone().or_else(|| read.holder.clone()),
+            user,
+            until,
             count: 1,
             since: Time(view.arrival),
             ..Self::default()
@@ -105,11 +115,14 @@ pub(super) fn holders(snapshot: &LiveSnapshot, limit: &LimitObject) -> Vec<Reque
         if groups.len() >= ROWS_MAX {
             break;
         }
+        let (user, until) = holds::user_and_end(read.map(|it| &**it), snapshot.cluster.now);
         let row = RequestRow {
             kind: lease.kind.word(),
             namespace: lease.namespace.to_string(),
             name: lease.name.to_string(),
             owner: owner.or_else(|| read?.holder.clone()),
+            user,
+            until,
             count: 1,
             slots,
             slot_names: (!names.is_empty()).then(|| named_slots::summary(&names)),
@@ -153,15 +166,16 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
         }
         let status =
             request_status(&snapshot.cluster, &waiter.uid).unwrap_or_else(RequestStatus::just_come);
+        let overtakable = Overtakable::of(&snapshot.cluster, &waiter.uid, status.reason());
         let has_other_cause =
             status.phase() == RequestPhase::Waiting && !status.reason().is_capacity();
         let row = RequestRow {
             slots,
             mode,
             place: position.map(|it| it.to_string()),
-            note: note(waiter, limit),
+            note: note(waiter, limit, overtakable.cell(snapshot.cluster.now)),
             message: has_other_cause.then_some(status.message),
-            ..RequestRow::of(read)
+            ..RequestRow::of(read, snapshot.cluster.now)
         };
         groups.push((row, waiter, position));
     }
@@ -174,11 +188,16 @@ pub(super) fn queue(snapshot: &LiveSnapshot, limit: &LimitKey) -> Vec<RequestRow
     rows.collect()
 }
 
-/// Formats the per-worker limit and the priority of a waiter, if either is notable.
-fn note(waiter: &Waiter, limit: &LimitKey) -> Option<String> {
+/// Formats the per-worker limit and the priority of a waiter, and who can overtake it, if notable.
+fn note(waiter: &Waiter, limit: &LimitKey, overtakable: Option<String>) -> Option<String> {
     let worker = (waiter.limit != *limit).then(|| waiter.limit.text());
     let priority = (waiter.priority != 0).then(|| format!("priority {}", waiter.priority));
-    let notes: Vec<String> = worker.into_iter().chain(priority).collect();
+    let overtakable = overtakable.map(|it| format!("can be overtaken {it}"));
+    let notes: Vec<String> = worker
+        .into_iter()
+        .chain(priority)
+        .chain(overtakable)
+        .collect();
     (!notes.is_empty()).then(|| notes.join(", "))
 }
 
@@ -206,6 +225,6 @@ pub(super) fn found(snapshot: &LiveSnapshot, read: &RequestInfo) -> RequestRow {
             true => read.phase.clone(),
             false => waits().brief,
         }),
-        ..RequestRow::of(read)
+        ..RequestRow::of(read, snapshot.cluster.now)
     }
 }

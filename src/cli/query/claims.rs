@@ -35,6 +35,8 @@ pub(in crate::cli) fn read(object: DynamicObject, priority_max: Option<i32>) -> 
         template: None,
         unscheduled: None,
         other_gates: Vec::new(),
+        unknown_annotation: None,
+        is_annotated_later: false,
         health: Health::default(),
         reported: (!reason.is_empty() || !message.is_empty()).then_some((reason, message)),
         view,
@@ -61,8 +63,17 @@ pub(in crate::cli) fn affects_order(view: &RequestView) -> bool {
     !view.is_gate_open() || is_pooled
 }
 
-/// Lists all claims that affect queue order.
-pub(in crate::cli) async fn list_affecting_order(
+/// Returns whether a request has details that messages about its lease include.
+pub(in crate::cli) fn is_described(view: &RequestView) -> bool {
+    view.claim.as_ref().is_some_and(|claim| {
+        claim.phase == ClaimPhase::Granted
+            && !claim.release
+            && (claim.description.is_some() || claim.until.is_some())
+    })
+}
+
+/// Lists all claims that affect queue order or the messages of waiting requests.
+pub(in crate::cli) async fn list_relevant(
     client: &Client,
     namespace: Option<&str>,
     priority_max: Option<i32>,
@@ -71,7 +82,7 @@ pub(in crate::cli) async fn list_affecting_order(
     let api = request::api(client, HolderKind::Claim, namespace);
     list_pages(&api, "slotclaims", ListParams::default(), |object| {
         let claim = read(object, priority_max);
-        if affects_order(&claim.view) {
+        if affects_order(&claim.view) || is_described(&claim.view) {
             found.push(claim);
         }
     })

@@ -80,6 +80,8 @@ pub(in crate::cli) fn read(
         reported: failure(object, &view),
         unscheduled: None,
         other_gates: Vec::new(),
+        unknown_annotation: api::request::unknown_annotation(&annotations).map(|it| it.to_string()),
+        is_annotated_later: false,
         health: Health::default(),
         view,
     })

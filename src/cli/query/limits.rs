@@ -9,6 +9,8 @@ use kube::Client;
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams};
 use serde_json::Value;
 
+use super::request;
+use super::workload::Workload;
 use crate::api::ConcurrencyLimitSpec;
 use crate::cli::args::Server;
 use crate::cli::args::{connection, kind};
@@ -114,9 +116,15 @@ pub(in crate::cli) async fn missing(server: &Server, target: &LimitKey) -> CliEr
         if server.namespace == namespace.as_str() {
             return no_namespace(&server.namespace);
         }
-        format!(
-            "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
-        )
+        let typed = format!("{namespace}/{name}");
+        match request::parse_name(&typed).is_some() || Workload::parse(&typed).is_some() {
+            true => format!(
+                "this command takes a limit or lock; run `sluice why {typed}` to see what {typed} holds or is waiting for"
+            ),
+            false => format!(
+                "there is no namespace {namespace}. In a key, the part before / is a namespace; to separate words in a name, use - as in {namespace}-{name}"
+            ),
+        }
     } else if let Some(hint) = target.meant_as_slots() {
         hint
     } else if let Some(candidate) = find_in_other_namespace(server, target).await {

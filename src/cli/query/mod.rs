@@ -9,6 +9,8 @@
 //! - [`explain`]: the full explanation of one pod, claim or Job.
 //! - [`unhealthy`], [`health`]: holders that have terminated, cannot start, or are on a node that
 //!   is not ready.
+//! - [`holds`]: the user, reason and end time of holds. [`overtaking`]: which later requests
+//!   can be granted first.
 //! - [`suggest`]: the command that unblocks a request.
 //! - [`snapshot`]: everything that determines grant order, loaded into a dry-run ledger.
 //! - [`rows`]: output rows for limits and holders. [`named_slots`]: the state of slot names.
@@ -22,9 +24,11 @@ pub(super) mod events;
 pub(super) mod explain;
 pub(super) mod family;
 pub(super) mod health;
+pub(super) mod holds;
 pub(super) mod jobs;
 pub(super) mod limits;
 pub(super) mod named_slots;
+pub(super) mod overtaking;
 pub(super) mod pods;
 pub(super) mod request;
 pub(super) mod request_status;

@@ -29,6 +29,7 @@ pub(in crate::cli) fn read(
     let wire = serde_json::from_value(value).map_err(|error| error.to_string())?;
     Ok(RequestInfo {
         health: Health::of(object),
+        is_annotated_later: is_annotated_later(object),
         ..read_wire(wire, priority_max)
     })
 }
@@ -43,6 +44,8 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         true => api::request::parse(&meta.annotations).ok().flatten(),
         false => None,
     };
+    let unknown_annotation =
+        api::request::unknown_annotation(&meta.annotations).map(|it| it.to_string());
     let owner_info = OwnerInfo::new(&meta.owner_references, Some(&meta.labels));
     let (workload, owner) = (
         Workload::of(owner_info),
@@ -66,9 +69,24 @@ pub(in crate::cli) fn read_wire(wire: PodWire, priority_max: Option<i32>) -> Req
         reported,
         unscheduled,
         other_gates,
+        unknown_annotation,
+        is_annotated_later: false,
         health: Health::default(),
         view,
     }
+}
+
+/// Returns whether the request was written by a field manager other than the pod's creator, which
+/// is the manager of `spec.containers`. An edit by the creator goes undetected.
+fn is_annotated_later(pod: &DynamicObject) -> bool {
+    let managers = pod.metadata.managed_fields.iter().flatten();
+    let mut managed = managers.filter_map(|it| it.fields_v1.as_ref().map(|fields| &fields.0));
+    managed.any(|fields| {
+        let annotations = &fields["f:metadata"]["f:annotations"];
+        let mut keys = names::ASKING_ANNOTATIONS.iter();
+        fields["f:spec"]["f:containers"].is_null()
+            && keys.any(|key| !annotations[format!("f:{key}")].is_null())
+    })
 }
 
 /// Returns the display phase of a pod.

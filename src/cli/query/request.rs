@@ -14,6 +14,7 @@ use super::health::Health;
 use super::workload::Workload;
 use super::{claims, jobs, pods};
 use crate::api::{SlotClaim, names};
+use crate::cli::api_error;
 use crate::cli::args::connection;
 use crate::cli::args::kind::matches_kind;
 use crate::cli::output::format;
@@ -47,6 +48,11 @@ pub(in crate::cli) struct RequestInfo {
     pub(in crate::cli) unscheduled: Option<String>,
     /// The scheduling gates of other controllers.
     pub(in crate::cli) other_gates: Vec<String>,
+    /// The description of an annotation whose key is probably misspelt.
+    pub(in crate::cli) unknown_annotation: Option<String>,
+    /// Whether the request is known to have been written after the pod was created. Only
+    /// [`pods::read`] sets it.
+    pub(in crate::cli) is_annotated_later: bool,
     /// Symptoms of a pod that is not doing its work. Only [`pods::read`] fills them in.
     pub(in crate::cli) health: Health,
 }
@@ -56,6 +62,26 @@ pub(in crate::cli) type ObjectKeys = BTreeMap<Uid, (Name, Name)>;
 
 /// The lookup result for each holder: `None` if no object with that UID exists.
 pub(in crate::cli) type HolderInfo = BTreeMap<Uid, Option<RequestInfo>>;
+
+/// The reason why some objects were not read.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(in crate::cli) enum ReadFailure {
+    #[error("permission denied; ask a cluster administrator for permission to get them")]
+    Forbidden,
+    #[error("{0}")]
+    Server(String),
+    #[error("one command reads at most {0}")]
+    TooMany(usize),
+}
+
+impl From<kube::Error> for ReadFailure {
+    fn from(error: kube::Error) -> Self {
+        match error {
+            kube::Error::Api(status) if status.code == 403 => Self::Forbidden,
+            other => Self::Server(api_error::describe(&other)),
+        }
+    }
+}
 
 /// Returns the keys of the holders of these leases.
 pub(in crate::cli) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> ObjectKeys {
@@ -96,6 +122,15 @@ pub(in crate::cli) async fn lookup(
     kind: HolderKind,
     keys: &ObjectKeys,
 ) -> HolderInfo {
+    lookup_with_failure(client, kind, keys).await.0
+}
+
+/// Like [`lookup`], but also returns the reason why an object was omitted.
+pub(in crate::cli) async fn lookup_with_failure(
+    client: &Client,
+    kind: HolderKind,
+    keys: &ObjectKeys,
+) -> (HolderInfo, Option<ReadFailure>) {
     let mut found = match kind {
         HolderKind::Pod => pods::listed(client, keys).await,
         HolderKind::Claim | HolderKind::Job => HolderInfo::new(),
@@ -106,17 +141,18 @@ pub(in crate::cli) async fn lookup(
     let rest: Vec<(Uid, (Name, Name))> = rest.collect();
     let reads = rest.into_iter().map(|(uid, (namespace, name))| async move {
         let api = api(client, kind, Some(namespace.as_str()));
-        let object = api.get_opt(name.as_str()).await.ok()?;
+        let object = api.get_opt(name.as_str()).await?;
         let read = object.and_then(|it| read(kind, &it).ok());
         let read = read.filter(|it| it.view.uid == uid);
-        Some((uid, read))
+        Ok::<_, ReadFailure>((uid, read))
     });
     let read: Vec<_> = stream::iter(reads)
         .buffer_unordered(READS_MAX)
         .collect()
         .await;
+    let failure = read.iter().find_map(|it| it.as_ref().err().cloned());
     found.extend(read.into_iter().flatten());
-    found
+    (found, failure)
 }
 
 /// Returns the API `kind` of a holder.

@@ -5,9 +5,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::controller_health::ControllerHealth;
+use super::holds;
 use super::named_slots::{self, PausedName};
 use super::request::{self, HolderInfo};
-use crate::cli::output::format;
+use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Table, Tone};
 use crate::ledger::{Lease, Level, LimitKind, LimitObject, Micros, Mode, Parsed, Reason};
 
@@ -95,9 +96,16 @@ pub(in crate::cli) struct HolderRow {
     /// Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) phase: Option<String>,
-    /// Holder description (`spec.holder`). Only for a claim.
+    /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) holder: Option<String>,
+    /// User who owns the hold. Only for a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) user: Option<String>,
+    /// End time of the hold. May be in the past while the hold is expiring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub(in crate::cli) until: Option<Time>,
     /// Owner of the pod, such as `Job render`. Absent if you do not have permission to read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) owner: Option<String>,
@@ -283,11 +291,16 @@ pub(in crate::cli) fn leases(limit: &LimitObject) -> Vec<(&Lease, bool)> {
 }
 
 /// Builds one row per holder of a limit or lock, oldest first.
-pub(in crate::cli) fn holders(limit: &LimitObject, holder_info: &HolderInfo) -> Vec<HolderRow> {
+pub(in crate::cli) fn holders(
+    limit: &LimitObject,
+    holder_info: &HolderInfo,
+    now: Micros,
+) -> Vec<HolderRow> {
     let row = |(lease, adopted): (&Lease, bool)| {
         let (slots, mode) = format::parts(lease.amount);
         let lookup = holder_info.get(&lease.uid);
         let read = lookup.and_then(Option::as_ref);
+        let (user, until) = holds::user_and_end(read, now);
         HolderRow {
             kind: request::kind(lease.kind),
             namespace: lease.namespace.to_string(),
@@ -302,6 +315,8 @@ pub(in crate::cli) fn holders(limit: &LimitObject, holder_info: &HolderInfo) -> 
             adopted,
             phase: lookup.map(|_| read.map_or_else(|| "Gone".to_owned(), |it| it.phase.clone())),
             holder: read.and_then(|it| it.holder.clone()),
+            user,
+            until,
             owner: read.and_then(|it| it.owner.clone()),
         }
     };
@@ -315,7 +330,7 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
         LimitKind::Lock => "MODE",
     };
     let mut table = Table::new(&format!(
-        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE HOLDER"
+        "NAMESPACE NAME {amount} SLOT SINCE TOKEN ATTEMPT ADOPTED PHASE USER UNTIL HOLDER"
     ));
     for (row, (lease, _)) in rows.iter().zip(leases(limit)) {
         table.row([
@@ -335,11 +350,15 @@ pub(in crate::cli) fn holder_table(limit: &LimitObject, rows: &[HolderRow], now:
                 Some(phase) => phase.into(),
                 None => Cell::toned("?", Tone::Faint),
             },
+            row.user.as_deref().unwrap_or_default().into(),
+            holds::end_cell(row.until, now).into(),
             row.holder.as_deref().unwrap_or_default().into(),
         ]);
     }
     let has_names = rows.iter().any(|it| !it.slot_names.is_empty());
     table.keep_if(has_names || named_slots::of(limit).is_some(), "SLOT");
+    table.keep_if(rows.iter().any(|it| it.user.is_some()), "USER");
+    table.keep_if(rows.iter().any(|it| it.until.is_some()), "UNTIL");
     table.keep_if(rows.iter().any(|it| it.holder.is_some()), "HOLDER");
     table.render()
 }

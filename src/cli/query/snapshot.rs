@@ -154,7 +154,9 @@ impl Snapshot {
                 objects: of_kind.cloned().collect(),
             });
         }
-        for view in requests {
+        for mut view in requests {
+            // Only some holders are loaded, so `unhealthy` reports the problems of all of them.
+            view.progress.stall = None;
             send(Command::RequestSeen(Box::new(view)));
         }
         let epoch = ledger.epoch_needed();
@@ -187,9 +189,10 @@ impl Snapshot {
     ) -> Option<&str> {
         self.visibility.readable_namespaces.as_ref()?;
         let (reason, message) = self.reported_status(uid)?;
-        // Events have no field for the limit, but every `LimitNotFound` message starts with it.
+        // The report may predate an edit of the request. Neither events nor claim statuses have a
+        // field for the limit, but every `LimitNotFound` message starts with it.
         let is_match = Reason::parse(reason) == Reason::LimitNotFound
-            && message.starts_with(&missing.to_string());
+            && message.starts_with(&format!("{missing} "));
         is_match.then_some(message.as_str())
     }
 

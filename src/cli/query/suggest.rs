@@ -30,11 +30,18 @@ pub(in crate::cli) fn command(reason: Reason, uid: &Uid, snapshot: &Snapshot) ->
         Reason::LimitNotFound if key.kind == LimitKind::Lock => {
             Some(format!("sluice create {}", qualified_args(key)))
         }
-        Reason::LimitNotFound => Some(format!(
-            "sluice create {} --slots N -n {}",
-            key.short(),
-            key.namespace
-        )),
+        Reason::LimitNotFound => {
+            let demand = snapshot.ledger.demand(uid);
+            let decay = match demand.iter().any(|it| it.0 == *key && it.1.is_rate()) {
+                true => " --decay SLOTS/PERIOD",
+                false => "",
+            };
+            Some(format!(
+                "sluice create {} --slots N{decay} -n {}",
+                key.short(),
+                key.namespace
+            ))
+        }
         Reason::LimitQuarantined if limit.is_some_and(|it| it.set_aside.is_some()) => {
             Some(format!("sluice quarantine {} --end", qualified_args(key)))
         }

@@ -13,7 +13,7 @@ use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use kube::{Client, ResourceExt as _};
 
 use super::health::{self, Problem, Severity};
-use super::request::{self, HolderInfo, ObjectKeys, READS_MAX};
+use super::request::{self, HolderInfo, ObjectKeys, READS_MAX, ReadFailure};
 use super::{limits, pods, rows};
 use crate::api::names;
 use crate::cli::args::target::qualified_args;
@@ -25,8 +25,8 @@ use crate::ledger::{
 
 /// The maximum number of pods to look up individually. With more holders, pods are listed first.
 const LOOKUPS_MAX: usize = 1_000;
-/// The maximum number of claims to read for their `podRef`.
-const CLAIMS_MAX: usize = 64;
+/// The maximum number of claims to read for their `podRef`, description or end time.
+pub(in crate::cli) const CLAIMS_MAX: usize = 64;
 /// The maximum number of nodes to read. For the rest, readiness is inferred from the pod's
 /// conditions.
 const NODES_MAX: usize = 32;
@@ -99,8 +99,8 @@ pub(in crate::cli) fn messages(holders: &[Unhealthy]) -> Vec<String> {
 pub(in crate::cli) struct Report {
     /// The holders with a problem. Those that need proof come first.
     pub(in crate::cli) unhealthy: Vec<Unhealthy>,
-    /// The number of holders whose pods were not read.
-    pub(in crate::cli) unread: usize,
+    /// The number of holders whose pods were not read, and the reason. `None` if all were read.
+    pub(in crate::cli) unread: Option<(usize, ReadFailure)>,
 }
 
 /// Returns whether a limit or lock has `releasePolicy: Confirmed`.
@@ -140,7 +140,7 @@ pub(in crate::cli) async fn inspect(
         let pod = pod_of(&lease.uid);
         keys.extend(pod.map(|(uid, name)| (uid, (lease.namespace.clone(), name))));
     }
-    let holder_info = read_pods(client, &keys).await;
+    let (holder_info, failure) = read_pods(client, &keys).await;
     let nodes = read_nodes(client, &holder_info).await;
     let diagnosed = leases.into_iter().filter_map(|(limit, lease)| {
         let pod_ref = pod_of(&lease.uid);
@@ -164,13 +164,15 @@ pub(in crate::cli) async fn inspect(
     let mut unhealthy: Vec<Unhealthy> = diagnosed.collect();
     remove_released(client, &holder_info, &mut unhealthy).await;
     unhealthy.sort_by_key(|it| (!it.needs_proof, it.problem.severity, it.lease.granted_at));
+    let unread = keys.len().saturating_sub(holder_info.len());
     Report {
         unhealthy,
-        unread: keys.len().saturating_sub(holder_info.len()),
+        unread: (unread > 0)
+            .then(|| (unread, failure.unwrap_or(ReadFailure::TooMany(LOOKUPS_MAX)))),
     }
 }
 
-async fn read_pods(client: &Client, keys: &ObjectKeys) -> HolderInfo {
+async fn read_pods(client: &Client, keys: &ObjectKeys) -> (HolderInfo, Option<ReadFailure>) {
     let mut holder_info = HolderInfo::new();
     if keys.len() > LOOKUPS_MAX {
         let api = request::api(client, HolderKind::Pod, None);
@@ -189,8 +191,9 @@ async fn read_pods(client: &Client, keys: &ObjectKeys) -> HolderInfo {
     let mut rest = keys.clone();
     rest.retain(|uid, _| !holder_info.contains_key(uid));
     let rest: ObjectKeys = rest.into_iter().take(LOOKUPS_MAX).collect();
-    holder_info.extend(request::lookup(client, HolderKind::Pod, &rest).await);
-    holder_info
+    let (found, failure) = request::lookup_with_failure(client, HolderKind::Pod, &rest).await;
+    holder_info.extend(found);
+    (holder_info, failure)
 }
 
 /// Returns whether the nodes of these pods are ready. Omits nodes that cannot be read.

@@ -115,9 +115,7 @@ impl Reader<'_> {
         let (client, priority_max) = (&self.server.client, self.priority_max);
         match kind {
             HolderKind::Pod => pods::waiting(client, namespace, priority_max, notes).await,
-            HolderKind::Claim => {
-                claims::list_affecting_order(client, namespace, priority_max).await
-            }
+            HolderKind::Claim => claims::list_relevant(client, namespace, priority_max).await,
             HolderKind::Job => jobs::waiting(client, namespace, priority_max).await,
         }
     }

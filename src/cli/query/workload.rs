@@ -108,6 +108,12 @@ impl Workload {
         format!("{}/{}", kind.map_or(self.kind, |it| it.2), self.name)
     }
 
+    /// Returns the API group, unless the kind belongs to a workflow engine.
+    pub(in crate::cli) fn built_in_group(&self) -> Option<&'static str> {
+        let (_, group, _) = KINDS.iter().find(|it| it.0 == self.kind)?;
+        matches!(*group, "apps" | "batch").then_some(*group)
+    }
+
     /// Returns whether a pod, or a Job of a CronJob, belongs to this workload.
     pub(in crate::cli) fn owns<'a>(&self, pod: impl Into<OwnerInfo<'a>>) -> bool {
         let info = pod.into();

@@ -326,7 +326,7 @@ async fn exit_codes_are_those_in_the_documentation() {
                 "set slots lock/deploy 2 HERE",
                 "create gpx HERE",
                 "create GPX --slots 1 HERE",
-                "create api --slots 10 --decay 2/s --dry-run HERE",
+                "create api --slots 10 --decay 2/week --dry-run HERE",
                 "create api --slots 10 --decay 2 HERE",
                 "create lock/a --slots 1 HERE",
                 "create a --slots 1 --override w=1 HERE",

@@ -72,7 +72,10 @@ async fn a_holder_awaiting_proof_is_reported_with_a_working_fix() {
     let (code, text, notes) = ended(why.env("KUBECONFIG", kubeconfig));
     assert_eq!(code, Some(0), "{notes}");
     assert!(!text.contains("terminated"), "{text}");
-    assert!(notes.contains("failed to read 1 holder pod"), "{notes}");
+    assert!(
+        notes.contains("failed to read 1 holder pod: permission denied"),
+        "{notes}"
+    );
 
     world
         .edit("a", json!({"metadata": {"finalizers": null}}))

@@ -12,7 +12,7 @@ use schemars::{JsonSchema, schema_for};
 use serde_json::Value;
 
 use crate::cli::commands::queue::QueueRow;
-use crate::cli::commands::{acquire, check, get, why};
+use crate::cli::commands::{acquire, check, get, hold, why};
 use crate::cli::exit;
 use crate::cli::query::rows::{HolderRow, LimitRow};
 use crate::controller::reference_of_metrics;
@@ -34,7 +34,8 @@ const COMMON: &str = "
 
 KEY identifies a limit with the same syntax as annotations: `matlab`, `build:worker-1`, or `licences/matlab` for another
 namespace. For a lock, use `lock/production`, or `production` with `--lock`. `climit/matlab` and object names
-(`build--worker-1`) also work.
+(`build--worker-1`) also work. So do kubectl's spellings: `slock/production`, `locks.sluice.dev/production` and
+`lock production`.
 
 ## Server and namespace
 
@@ -43,6 +44,8 @@ namespace. For a lock, use `lock/production`, or `production` with `--lock`. `cl
 | kubeconfig | `--kubeconfig`, `KUBECONFIG`, `~/.kube/config`, the pod's ServiceAccount |
 | context | `--context`, the current context |
 | namespace | `-n`, the context's namespace, `default` |
+
+These three flags may also precede the subcommand.
 
 `KUBECONFIG` may list several files. Missing files are skipped, and the first file to define an entry wins. A malformed
 kubeconfig is an error, as is one that refers to an undefined context, cluster or user. The pod's ServiceAccount is used only if
@@ -56,12 +59,12 @@ connecting. Commands without `--timeout` fail if a response takes longer than 10
 
 Results go to standard output, and everything else to standard error. Field names in `-o json` and `-o yaml` are stable. Fields
 are strings unless the tables below give a type. Lists have the form `{\"items\": [...], \"notes\": [...]}`, where the notes
-describe anything that could not be read. Timestamps are RFC 3339 in UTC. Set `NO_COLOR` to disable colours.
+describe anything that could not be read. Timestamps are RFC 3339 in UTC; tables show end times in your time zone (`TZ`). Set `NO_COLOR` to disable colours.
 
 ## Exit codes
 
 0 means success, 1 failure, and 2 invalid arguments, including values that the API server rejects as invalid. `run`, `lock`,
-`acquire` and `rate-limit` use the following stable codes. If the server is unresponsive when `--timeout` expires, the code is
+`acquire`, `hold` and `rate-limit` use the following stable codes. If the server is unresponsive when `--timeout` expires, the code is
 125 rather than 124.
 
 ";
@@ -74,7 +77,7 @@ const PERMISSIONS: &str = "
 |---|---|---|
 | view limits, locks and claims | `get` and `list` on them | `sluice-viewer` |
 | view waiting requests and holders (`why`, `queue`, `holders`) | the same on pods, and on events for `why` | also the built-in `view` role |
-| hold slots (`run`, `lock`, `acquire`, `rate-limit`) | all verbs on claims | `sluice-claimer` |
+| hold slots (`run`, `lock`, `acquire`, `hold`, `rate-limit`) | all verbs on claims | `sluice-claimer` |
 | modify limits and locks | write access to them | `sluice-admin` |
 
 ## Common options
@@ -333,6 +336,7 @@ fn fields(path: &str) -> Result<Vec<Field>, serde_json::Error> {
         "sluice holders" => of::<HolderRow>(ITEM),
         "sluice queue" => of::<QueueRow>(ITEM),
         "sluice acquire" => of::<acquire::Acquired>(""),
+        "sluice hold" => of::<hold::HoldOutput>(""),
         "sluice why" => of::<why::Explanation>(""),
         "sluice check" => of::<check::Finding>(ITEM),
         _ => Ok(Vec::new()),

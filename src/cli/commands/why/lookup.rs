@@ -1,20 +1,20 @@
-//! Resolves the argument of `sluice why` to a pod, a claim, a Job, or a representative pod of a
-//! workload.
+//! Resolves the argument of `sluice why` to a pod, a claim, a Job, a representative pod of a
+//! workload, or a limit or lock.
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, ListParams};
 
-use crate::cli::args::Server;
+use crate::cli::args::{Server, kind, target};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::list_pages;
 use crate::cli::output::format;
 use crate::cli::query::explain::holders;
 use crate::cli::query::request::{self, RequestInfo};
 use crate::cli::query::workload::{CRON_JOB, Workload};
-use crate::cli::query::{claims, jobs, pods};
+use crate::cli::query::{claims, jobs, limits, pods};
 use crate::controller::translate::{ExternalController, LeftAlone};
-use crate::ledger::{HolderKind, Version};
+use crate::ledger::{HolderKind, LimitKey, LimitKind, Version};
 
 /// The object to explain.
 pub(super) enum WhyTarget<'a> {
@@ -32,25 +32,42 @@ impl<'a> WhyTarget<'a> {
     }
 }
 
-/// Reads the target. Also returns a note if one pod or Job was chosen to represent a workload.
+/// The object that the argument refers to.
+pub(super) enum Found {
+    /// A pod, claim or Job, with a note if it was chosen to represent a workload.
+    Request(Box<RequestInfo>, Option<String>),
+    /// A limit or lock, with notes about other objects of the same name.
+    Limit(LimitKey, Vec<String>),
+}
+
+/// Reads the target.
 pub(super) async fn read(
     server: &Server,
     target: &WhyTarget<'_>,
     priority_max: Option<i32>,
-) -> Result<(RequestInfo, Option<String>), CliError> {
+) -> Result<Found, CliError> {
     match target {
         WhyTarget::Workload(cron) if cron.kind == CRON_JOB => {
             let job = newest_job(server, cron).await?;
             let (read, note) = read_workload(server, &job, priority_max).await?;
             let note = note.map_or_else(String::new, |note| format!("; {note}"));
             let of = format!("{cron}: showing its latest run, {job}{note}");
-            Ok((read, Some(of)))
+            Ok(Found::Request(Box::new(read), Some(of)))
         }
-        WhyTarget::Workload(workload) => read_workload(server, workload, priority_max).await,
-        WhyTarget::Named(kind, name) => {
-            let read = read_named(server, (*kind, name), priority_max).await?;
-            Ok((read, None))
+        WhyTarget::Workload(workload) => {
+            let (read, note) = read_workload(server, workload, priority_max).await?;
+            Ok(Found::Request(Box::new(read), note))
         }
+        WhyTarget::Named(kind, name) => match read_named(server, (*kind, name), priority_max).await
+        {
+            Ok(Some(read)) => Ok(Found::Request(Box::new(read), None)),
+            Ok(None) => find_other(server, *kind, name).await,
+            Err(error) if kind.is_none() && error.is_forbidden() => {
+                let note = error.to_string();
+                find_limit(server, name, Some(note)).await.ok_or(error)
+            }
+            Err(error) => Err(error),
+        },
     }
 }
 
@@ -247,7 +264,7 @@ async fn read_named(
     server: &Server,
     (kind, name): (Option<HolderKind>, &str),
     priority_max: Option<i32>,
-) -> Result<RequestInfo, CliError> {
+) -> Result<Option<RequestInfo>, CliError> {
     let namespace = &server.namespace;
     let pod = match kind {
         Some(HolderKind::Claim | HolderKind::Job) => Ok(None),
@@ -256,7 +273,7 @@ async fn read_named(
     // A pod that cannot be read may still exist, so the error is reported unless a claim is found.
     let mut read_error = None;
     match pod {
-        Ok(Some(pod)) => return Ok(pod),
+        Ok(Some(pod)) => return Ok(Some(pod)),
         Ok(None) => {}
         // Users who can read only claims must still be able to query them.
         Err(error) if kind.is_none() && error.is_forbidden() => read_error = Some(error),
@@ -265,7 +282,7 @@ async fn read_named(
     if kind != Some(HolderKind::Pod) {
         let api = request::api(&server.client, HolderKind::Claim, Some(namespace));
         match api.get_opt(name).await {
-            Ok(Some(object)) => return Ok(claims::read(object, priority_max)),
+            Ok(Some(object)) => return Ok(Some(claims::read(object, priority_max))),
             Ok(None) => {}
             Err(source) => {
                 let what = format!("failed to read claim {namespace}/{name}");
@@ -277,16 +294,50 @@ async fn read_named(
             }
         }
     }
-    if let Some(error) = read_error {
-        return Err(error);
+    read_error.map_or(Ok(None), Err)
+}
+
+/// Finds a limit called `name`, or else a lock. Read errors are ignored, because the caller has a
+/// more relevant error to report.
+async fn find_limit(server: &Server, name: &str, note: Option<String>) -> Option<Found> {
+    let key = target::parse(name, false, &server.namespace).ok()?;
+    let lock = key.other_kind();
+    let (of_limit, of_lock) = tokio::join!(limits::find(server, &key), limits::find(server, &lock));
+    let mut notes: Vec<String> = note.into_iter().collect();
+    match (of_limit, of_lock) {
+        (Ok(Some(_)), Ok(Some(_))) => {
+            let (prefix, namespace) = (kind::short(LimitKind::Lock), &server.namespace);
+            notes.push(format!(
+                "{lock} exists too: run `sluice why {prefix}/{name} -n {namespace}`"
+            ));
+            Some(Found::Limit(key, notes))
+        }
+        (Ok(Some(_)), _) => Some(Found::Limit(key, notes)),
+        (_, Ok(Some(_))) => Some(Found::Limit(lock, notes)),
+        _ => None,
     }
-    if kind.is_none()
-        && let Some(workload) = find_workload(server, name).await
-    {
-        return Err(CliError::Missing(format!(
-            "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
-            workload.short()
-        )));
+}
+
+/// Resolves a name that no pod or claim has to a limit or lock, or else builds the error.
+async fn find_other(
+    server: &Server,
+    kind: Option<HolderKind>,
+    name: &str,
+) -> Result<Found, CliError> {
+    let namespace = &server.namespace;
+    if kind.is_none() {
+        let hint = find_workload(server, name).await.map(|workload| {
+            format!(
+                "no pod or claim {namespace}/{name} was found, but {workload} exists: run `sluice why {} -n {namespace}`",
+                workload.short()
+            )
+        });
+        if let Some(limit) = find_limit(server, name, hint.clone()).await {
+            return Ok(limit);
+        }
+        if let Some(hint) = hint {
+            return Err(CliError::Missing(hint));
+        }
     }
     let (what, plural, ended) = match kind {
         Some(HolderKind::Pod) => ("pod", "pods", ""),
@@ -302,11 +353,12 @@ async fn read_named(
         ),
     };
     let leases = match kind {
-        Some(HolderKind::Claim | HolderKind::Job) => String::new(),
+        Some(HolderKind::Claim | HolderKind::Job) => Vec::new(),
         Some(HolderKind::Pod) | None => holders::of_missing_pod(server, name).await,
     };
     if !leases.is_empty() {
-        let message = format!("pod {namespace}/{name} does not exist{leases}");
+        let leases = leases.join("; ");
+        let message = format!("pod {namespace}/{name} does not exist; {leases}");
         return Err(CliError::Missing(message));
     }
     Err(CliError::Missing(format!(

@@ -169,31 +169,38 @@ fn unserved(snapshot: &Snapshot, namespace: &str) -> Option<String> {
 
 /// Describes a pod that is running without a grant, including whether it will ever be counted.
 fn uncounted(pod: &RequestInfo, snapshot: &Snapshot) -> String {
-    const BYPASSED: &str = "it did not wait for its slots, because it was created while the admission policies were missing, or its gate was removed manually";
+    let bypassed = match pod.is_annotated_later {
+        true => {
+            "it did not wait for its slots, because its annotation was written after it was created. Only new pods wait, so annotate the pod template or manifest and recreate the pod"
+        }
+        false => {
+            "it did not wait for its slots, because its annotation was added after it was created, it was created while the admission policies were missing, or its gate was removed manually"
+        }
+    };
     let uid = &pod.view.uid;
     if let Some(why) = unserved(snapshot, pod.view.namespace.as_str()) {
         return format!("it did not wait for its slots, and is not counted: {why}");
     }
     if let Some(hidden) = unreadable_limit(snapshot, uid) {
         return format!(
-            "{BYPASSED}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
+            "{bypassed}. You do not have permission to read {hidden}, so it is unknown whether it is counted there"
         );
     }
     let uncounted = snapshot.ledger.uncounted(uid).unwrap_or_default();
     let never = uncounted.never.map(|cause| cause.sentence());
     match (uncounted.soon.is_empty(), never) {
         (true, None) => format!(
-            "{BYPASSED}. There is nothing to count: rate limits and disabled limits do not track holders"
+            "{bypassed}. There is nothing to count: rate limits and disabled limits do not track holders"
         ),
         (false, None) => format!(
-            "{BYPASSED}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
+            "{bypassed}. It is not counted yet: the controller finds such pods at startup and every ten minutes"
         ),
-        (true, Some(why)) => format!("{BYPASSED}. It is not counted, and will not be: {why}"),
+        (true, Some(why)) => format!("{bypassed}. It is not counted, and will not be: {why}"),
         (false, Some(why)) => {
             let soon: Vec<String> = uncounted.soon.iter().map(ToString::to_string).collect();
             let soon = soon.join(", ");
             format!(
-                "{BYPASSED}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
+                "{bypassed}. A controller will count it in {soon} within ten minutes, but not everywhere: {why}"
             )
         }
     }

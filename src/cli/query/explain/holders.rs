@@ -11,12 +11,12 @@ use crate::cli::query::unhealthy::{self, Unhealthy};
 use crate::cli::query::{limits, rows};
 use crate::ledger::{LimitKey, LimitObject, Micros, Reason, Uid};
 
-/// Describes the holders that may be blocking a waiting request, as a suffix for its message.
-pub(in crate::cli) async fn blocking(
+/// Describes the holders that may be blocking a waiting request.
+pub(super) async fn blocking(
     server: &Server,
     request: &RequestInfo,
     snapshot: &Snapshot,
-) -> Option<String> {
+) -> Vec<String> {
     let uid = &request.view.uid;
     let full = snapshot.ledger.told(uid, |_| true).and_then(|it| it.limit);
     let demand = snapshot.ledger.demand(uid);
@@ -28,7 +28,7 @@ pub(in crate::cli) async fn blocking(
     limits.retain(|it| is_full(&it.key) || unhealthy::requires_proof(it));
     let mut found = inspect(server, &limits, None).await;
     found.retain(|it| it.lease.uid != *uid && (it.needs_proof || is_full(&it.limit)));
-    (!found.is_empty()).then(|| suffix(&found))
+    unhealthy::messages(&found)
 }
 
 /// Adds the problems of a pod that holds slots. For a workload, also adds the other holders of the same limits that need
@@ -56,11 +56,11 @@ pub(in crate::cli) async fn add_to_holder(
     {
         explanation.reason = Reason::AwaitingProof.as_str().into();
     }
-    explanation.message.push_str(&suffix(&found));
+    explanation.append(&unhealthy::messages(&found));
 }
 
-/// Describes the leases of a pod that no longer exists, as a suffix for the error. Empty if there are none.
-pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> String {
+/// Describes the leases of a pod that no longer exists.
+pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Vec<String> {
     let (client, clock) = (&server.client, &server.clock);
     let all = match limits::list_both(client, clock, None).await {
         Ok(all) => all,
@@ -73,10 +73,10 @@ pub(in crate::cli) async fn of_missing_pod(server: &Server, name: &str) -> Strin
     let lease =
         leases.find(|it| it.name.as_str() == name && it.namespace.as_str() == server.namespace);
     let Some(uid) = lease.map(|it| it.uid.clone()) else {
-        return String::new();
+        return Vec::new();
     };
     let all: Vec<&LimitObject> = all.iter().collect();
-    suffix(&inspect(server, &all, Some(&uid)).await)
+    unhealthy::messages(&inspect(server, &all, Some(&uid)).await)
 }
 
 fn existing<'a>(snapshot: &'a Snapshot, keys: &BTreeSet<LimitKey>) -> Vec<&'a LimitObject> {
@@ -88,9 +88,4 @@ async fn inspect(server: &Server, limits: &[&LimitObject], only: Option<&Uid>) -
     let now = Micros(server.clock.micros());
     let report = unhealthy::inspect(&server.client, limits, only, now).await;
     report.unhealthy
-}
-
-fn suffix(holders: &[Unhealthy]) -> String {
-    let messages = unhealthy::messages(holders).into_iter();
-    messages.flat_map(|it| ["; ".to_owned(), it]).collect()
 }

@@ -1,18 +1,22 @@
 //! Explains the state of one pod, claim or Job. Shared by `sluice why` and the live views.
 
+pub(in crate::cli) mod advice;
 mod classify;
 pub(in crate::cli) mod holders;
-pub(in crate::cli) mod rollout;
+mod rollout;
+pub(in crate::cli) mod template;
 
 use std::borrow::Cow;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::holds::{self, Hold};
+use super::overtaking::{Overtakable, is_blocked_by_holders};
 use super::request::{self, RequestInfo};
 use super::snapshot::Snapshot;
 use super::{named_slots, rows, suggest};
-use crate::cli::output::format;
+use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::Tone;
 use crate::ledger::{Amount, Ask, LimitKey, LimitKind, Micros, Reason, RequestPhase};
 use classify::{classify, entries};
@@ -42,15 +46,31 @@ pub(in crate::cli) struct Explanation {
     pub(in crate::cli) command: Option<String>,
     /// Phase of the pod or claim, as displayed by `sluice holders`.
     phase: String,
-    /// Holder description (`spec.holder`). Only for a claim.
+    /// Holder description (`spec.holder`), which for a hold is its reason. Only for a claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::cli) holder: Option<String>,
+    /// User who owns the hold. Only for a hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    /// End time of the hold. Only for a granted hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    until: Option<Time>,
     /// Creation time. A waiting request has been waiting since this time.
     since: String,
     /// Priority. Higher values are granted first.
     priority: i32,
+    #[serde(flatten)]
+    overtakable: Overtakable,
     /// Limits and locks that the object requests or holds.
     pub(in crate::cli) limits: Vec<LimitDetail>,
+    /// Holds on the limit or lock that the request is waiting for, the first to end first. Absent
+    /// if there are none that you have permission to read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::cli) holds: Vec<Hold>,
+    /// The description of the object itself, if it is a hold.
+    #[serde(skip)]
+    pub(in crate::cli) own_hold: Option<Hold>,
     /// Warnings, such as data that could not be read.
     pub(in crate::cli) notes: Vec<String>,
 }
@@ -60,6 +80,22 @@ impl Explanation {
     /// `NotManaged`, are [`Reason::Unknown`].
     pub(in crate::cli) fn reason(&self) -> Reason {
         Reason::parse(&self.reason)
+    }
+
+    /// Appends clauses to the message.
+    pub(in crate::cli) fn append(&mut self, clauses: &[String]) {
+        for clause in clauses {
+            self.message.push_str("; ");
+            self.message.push_str(clause);
+        }
+    }
+
+    /// Returns lines that name the requester, and the holds that block the request.
+    pub(in crate::cli) fn requester_and_holds(&self, now: Micros) -> Vec<String> {
+        let own = self.own_hold.as_ref().map(|it| it.summary(now));
+        let own = own.or_else(|| Some(format!("requested by {}", self.holder.as_ref()?)));
+        let blocking = holds::lines(&self.holds, now);
+        own.into_iter().chain(blocking).collect()
     }
 }
 
@@ -132,8 +168,15 @@ pub(in crate::cli) struct LimitDetail {
 
 /// Builds the explanation for a pod, claim or Job.
 pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explanation {
-    let (state, reason, message) = classify(pod, snapshot);
+    let (state, reason, mut message) = classify(pod, snapshot);
+    if let Some(unknown) = &pod.unknown_annotation {
+        message = format!("{message}; {unknown}");
+    }
     let view = &pod.view;
+    let (user, until) = holds::user_and_end(Some(pod), snapshot.now);
+    let status = snapshot.ledger.told(&view.uid, |_| true);
+    let status = status.filter(|it| is_blocked_by_holders(it.reason()));
+    let full = status.and_then(|it| it.limit);
     Explanation {
         kind: request::kind(view.kind()),
         namespace: view.namespace.to_string(),
@@ -141,13 +184,18 @@ pub(in crate::cli) fn explain(pod: &RequestInfo, snapshot: &Snapshot) -> Explana
         uid: view.uid.to_string(),
         state,
         command: suggest::command(Reason::parse(&reason), &view.uid, snapshot),
+        overtakable: Overtakable::of(snapshot, &view.uid, Reason::parse(&reason)),
         reason,
         message,
         phase: pod.phase.clone(),
         holder: pod.holder.clone(),
+        user,
+        until,
         since: format::time(view.arrival),
         priority: view.priority,
         limits: limit_details(pod, snapshot),
+        holds: full.map_or_else(Vec::new, |key| holds::of_limit(snapshot, &key)),
+        own_hold: Hold::of(pod, snapshot.now),
         notes: snapshot.visibility.notes.clone(),
     }
 }

@@ -18,9 +18,9 @@ use crate::ledger::{Cause, HolderKind, LimitKey, LimitKind, RequestState};
 /// The annotation that holds the template revision of a Deployment or ReplicaSet.
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
-/// Returns advice as a message suffix, if the pod is blocked only by pods of its own Deployment or
+/// Returns advice if the pod is blocked only by pods of its own Deployment or
 /// StatefulSet.
-pub(in crate::cli) async fn advice(
+pub(super) async fn advice(
     server: &Server,
     pod: &RequestInfo,
     snapshot: &Snapshot,
@@ -56,11 +56,11 @@ pub(in crate::cli) async fn advice(
     };
     match rollout.remedy(workload, pod.view.namespace.as_str(), &full) {
         Some(remedy) => Some(format!(
-            "; all holders are pods of the same {workload}, {remedy}"
+            "all holders are pods of the same {workload}, {remedy}"
         )),
         None if is_current => None,
         None => Some(format!(
-            "; the pod was created from an earlier template of {workload} and will be replaced"
+            "the pod was created from an earlier template of {workload} and will be replaced"
         )),
     }
 }

@@ -237,6 +237,85 @@ fn pods_that_have_ended_or_ask_for_nothing_are_recognized() {
     explanation.assert_status(State::NotOurs, "AsksForNothing", "");
 }
 
+#[test]
+fn a_pod_that_was_annotated_while_running_does_not_blame_admission() {
+    let gpu = limit("gpu", json!({"slots": 1}), &[]);
+    let explain_with = |managed: &[Value]| {
+        let mut pod = running("web", slots("gpu"));
+        let entries: Vec<Value> = managed.iter().map(|it| json!({"fieldsV1": it})).collect();
+        pod.metadata.managed_fields = serde_json::from_value(entries.into()).unwrap();
+        explain_first(std::slice::from_ref(&gpu), &[pod]).message
+    };
+    let metadata = json!({"f:annotations": {"f:sluice.dev/slots": {}}});
+    let spec = json!({"f:containers": {}});
+    let later = explain_with(&[json!({"f:spec": spec}), json!({"f:metadata": metadata})]);
+    assert!(later.contains("written after it was created"), "{later}");
+    assert!(!later.contains("admission"), "{later}");
+    let unknown = explain_with(&[json!({"f:spec": spec, "f:metadata": metadata})]);
+    for cause in ["added after it was created", "policies were missing"] {
+        assert!(unknown.contains(cause), "{unknown}");
+    }
+}
+
+#[test]
+fn a_misspelt_annotation_key_is_named_with_its_correction() {
+    let gpu = limit("gpu", json!({"slots": 1}), &[("a", 1)]);
+    let unlimited = running("b", json!({"sluice.dev/slot": "gpu"}));
+    let explanation = explain_first(std::slice::from_ref(&gpu), &[unlimited]);
+    explanation.assert_status(State::NotOurs, "AsksForNothing", "; use sluice.dev/slots");
+    let annotations = json!({"sluice.dev/slots": "gpu", "sluice.dev/timout": "5m"});
+    let explanation = explain_first(&[gpu], &[waiting("b", 1, annotations)]);
+    explanation.assert_status(State::Waiting, "WaitingForSlots", "sluice.dev/timout");
+    assert!(explanation.message.contains("timeout"));
+}
+
+#[test]
+fn a_hold_has_its_user_and_end_in_its_own_and_in_a_waiters_explanation() {
+    let (gpu, hold) = (fixtures::held_limit("h"), fixtures::hold("h", "14:10:00"));
+    let pod = waiting("pod", 1, slots("gpu"));
+    let found = snapshot(&[gpu], &[pod.clone(), hold.clone()]);
+    let until = "2026-11-21T14:10:00Z";
+
+    let own = explain(&claims::read(hold, None), &found);
+    own.assert_status(State::Held, "SlotsGranted", "");
+    let own = json!(own);
+    assert_eq!(
+        [&own["user"], &own["holder"], &own["until"]],
+        ["ana", "demo", until]
+    );
+
+    let waiter = explain(&fixtures::pod(&pod), &found);
+    waiter.assert_status(State::Waiting, "WaitingForSlots", until);
+    assert!(waiter.message.contains("\"demo\""), "{}", waiter.message);
+    assert_eq!(
+        json!(waiter.holds),
+        json!([{"namespace": "team", "name": "h", "user": "ana", "holder": "demo", "until": until}])
+    );
+}
+
+#[test]
+fn a_report_about_another_missing_limit_is_ignored() {
+    let pod = waiting("pod", 1, slots("gpu"));
+    let mut found = snapshot(&[], std::slice::from_ref(&pod));
+    found.visibility.readable_namespaces = Some(["team".to_owned()].into());
+    for (name, is_used) in [("gpu", true), ("gpus", false)] {
+        let message = format!("limit team/{name} does not exist; a hint");
+        let event = ("LimitNotFound".to_owned(), message.clone());
+        found.events.insert("uid-pod".into(), event);
+        let explanation = explain(&fixtures::pod(&pod), &found);
+        assert_eq!(explanation.message == message, is_used, "{name}");
+    }
+}
+
+#[test]
+fn a_missing_rate_limit_is_created_with_a_refill_rate() {
+    let pod = waiting("pod", 1, json!({"sluice.dev/rate-limits": "api"}));
+    assert_eq!(
+        explain_first(&[], &[pod]).command.unwrap(),
+        "sluice create api --slots N --decay SLOTS/PERIOD -n team"
+    );
+}
+
 /// Explains a claim in a cluster that contains `objects`.
 fn explain_claim(objects: &[DynamicObject], claim: DynamicObject) -> Explanation {
     let read = claims::read(claim, None);
