@@ -72,6 +72,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
     }
 }
 
+/// Parses a timeout: a duration, or zero with or without a unit.
+pub fn parse_timeout(text: &str) -> Result<Duration, BadDuration> {
+    match parse_duration(text) {
+        Err(BadDuration::Zero) => Ok(Duration::ZERO),
+        Err(_) if text == "0" => Ok(Duration::ZERO),
+        parsed => parsed,
+    }
+}
+
 /// Parses a leading unit. Returns its length in milliseconds and the remaining input.
 fn parse_unit(text: &str) -> Option<(u64, &str)> {
     const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];

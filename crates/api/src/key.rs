@@ -69,7 +69,8 @@ pub enum BadKey {
     /// The part before `/` is not a valid namespace name.
     #[error(
         "{namespace} is not a valid namespace: expected at most {MAX_NAMESPACE_LENGTH} characters a-z, 0-9 and '-', \
-         starting and ending with a letter or digit"
+         starting and ending with a letter or digit{}",
+        resource_hint(.namespace)
     )]
     Namespace {
         /// The part before `/`, quoted.
@@ -230,6 +231,14 @@ pub fn quoted(text: &str) -> String {
         escaped.push('…');
     }
     format!("\"{escaped}\"")
+}
+
+/// Returns advice if the part before `/` is a domain, as in the extended resource `nvidia.com/gpu`.
+fn resource_hint(namespace: &str) -> &'static str {
+    match namespace.contains('.') {
+        true => "; to request a resource of a node, use resources.limits in the container",
+        false => "",
+    }
 }
 
 fn check_segments(text: &str, separator: &str) -> Result<(), BadKey> {

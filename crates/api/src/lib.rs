@@ -2,6 +2,7 @@
 //!
 //! - [`key`]: the names of limits and locks, and their mapping to object names.
 //! - [`request`], [`duration`]: the grammar of a pod's request annotations.
+//! - [`rate`]: the grammar of rates such as `100/min`.
 //! - [`names`]: every annotation, label, gate and finalizer.
 //! - [`granted`]: the annotations that the controller writes on a pod.
 //! - [`claim`]: the `SlotClaim` kind, through which a process requests slots.
@@ -26,6 +27,7 @@ pub mod key;
 pub mod limit;
 pub mod lock;
 pub mod names;
+pub mod rate;
 pub mod request;
 pub mod rules;
 pub mod served;
@@ -57,6 +59,7 @@ pub use granted::{AttemptText, BadRecord, Granted, GrantedKind, GrantedLease};
 pub use key::{BadKey, Key, QualifiedKey};
 pub use limit::{ConcurrencyLimit, ConcurrencyLimitSpec, Decay, PerWorker};
 pub use lock::{Lock, LockSpec};
+pub use rate::{BadRate, Rate};
 pub use request::{Amount, BadAnnotation, IfMissing, Mention, MentionKind, OnTimeout, RequestSpec};
 pub use slot_names::{BadSlotNames, SlotNames};
 pub use spec::{AllowedNamespaces, FromNamespaces, Mode, Order, ReleasePolicy, Sharing};

@@ -98,6 +98,10 @@ pub const SESSION: &str = "sluice.dev/session";
 /// Label: the UID of the pod that a claim is bound to. A restarted container finds its previous
 /// claims by this label.
 pub const POD_UID: &str = "sluice.dev/pod-uid";
+/// Annotation: the kernel's host name of the process that created or took over a claim.
+pub const HOST: &str = "sluice.dev/host";
+/// Annotation: the comma-separated IP addresses of that host, without loopback and link-local ones.
+pub const ADDRESSES: &str = "sluice.dev/addresses";
 
 // === defined by other projects ===
 
@@ -160,6 +164,8 @@ mod tests {
             QUARANTINE,
             SESSION,
             POD_UID,
+            HOST,
+            ADDRESSES,
             PARENT_GENERATION,
             PARENT_SLOTS,
             REPORTER,
