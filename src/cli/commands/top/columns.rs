@@ -1,15 +1,31 @@
-//! Column layout for `sluice top`. Columns fit their content and are truncated with an ellipsis in
-//! narrow terminals.
+//! Column layout for `sluice top`. Columns fit their content. In a narrow terminal, the usage bar
+//! shrinks first, then the message in the last column, and only then the names.
+
+use unicode_width::UnicodeWidthStr as _;
+
+use crate::cli::output::table;
 
 /// The width of a usage bar in a wide and in a narrow terminal.
 const BAR_WIDTHS: [u16; 2] = [20, 8];
 /// The minimum terminal width for a wide bar.
 const WIDE: u16 = 110;
+/// The width below which a bar is omitted.
+const BAR_WIDTH_MIN: u16 = 4;
+/// The width to which the last column shrinks before any name is truncated.
+const MESSAGE_WIDTH_MIN: u16 = 12;
 
-/// Returns the bar width for a terminal width.
-pub(super) fn bar_width(available: u16) -> u16 {
+/// Returns the bar width for a terminal width. `others` are the column widths without a bar.
+pub(super) fn bar_width(others: &[u16], available: u16) -> u16 {
     let [wide, narrow] = BAR_WIDTHS;
-    if available < WIDE { narrow } else { wide }
+    let preferred = if available < WIDE { narrow } else { wide };
+    let left = available.saturating_sub(total(others)).min(preferred);
+    if left < BAR_WIDTH_MIN { 0 } else { left }
+}
+
+/// Returns the width of a table whose columns are separated by one space.
+fn total(widths: &[u16]) -> u16 {
+    let with_gaps = widths.iter().map(|it| it.saturating_add(1));
+    with_gaps.fold(0, u16::saturating_add).saturating_sub(1)
 }
 
 /// Renders a usage bar. A lock has no slots, so its bar is either full or empty.
@@ -24,23 +40,27 @@ pub(super) fn bar(in_use: u64, slots: Option<u64>, width: u16) -> String {
     format!("{}{}", "█".repeat(held), "░".repeat(free))
 }
 
-/// Returns the width of each column, shrinking the widest ones until the table fits.
+/// Returns the width of each column, shrinking the last one and then the widest ones until the table fits.
 pub(super) fn widths<'a>(
     headings: &[&str],
     rows: impl Iterator<Item = &'a [String]>,
     available: u16,
 ) -> Vec<u16> {
-    let length = |text: &str| u16::try_from(text.chars().count()).unwrap_or(u16::MAX);
+    let length = |text: &str| u16::try_from(text.width()).unwrap_or(u16::MAX);
     let mut widths: Vec<u16> = headings.iter().map(|it| length(it)).collect();
     for row in rows {
         for (width, text) in widths.iter_mut().zip(row) {
             *width = length(text).max(*width);
         }
     }
-    // Columns are separated by one space.
-    let gaps = u16::try_from(widths.len()).unwrap_or(0).saturating_sub(1);
-    let available = usize::from(available.saturating_sub(gaps));
-    while widths.iter().copied().map(usize::from).sum::<usize>() > available {
+    let excess = total(&widths).saturating_sub(available);
+    if let Some(last) = widths.last_mut() {
+        *last = last
+            .saturating_sub(excess)
+            .max(MESSAGE_WIDTH_MIN)
+            .min(*last);
+    }
+    while total(&widths) > available {
         let Some(widest) = widths.iter_mut().max().filter(|it| **it > 0) else {
             break;
         };
@@ -49,18 +69,25 @@ pub(super) fn widths<'a>(
     widths
 }
 
-/// Truncates `text` to `width`. Messages lose their end; names lose their middle, because pod names
-/// differ in their suffix.
-pub(super) fn truncate(text: &str, width: u16) -> String {
-    let (length, width) = (text.chars().count(), usize::from(width));
-    if length <= width {
+/// Truncates the cells of a row. The message in the last column loses its end; names lose their
+/// middle, because they often differ only in their suffix.
+pub(super) fn truncate(row: &[String], widths: &[u16]) -> Vec<String> {
+    let cells = row.iter().zip(widths).zip(1..);
+    let cells = cells.map(|((text, width), number)| match number == row.len() {
+        true => table::truncate(text, usize::from(*width)),
+        false => truncate_middle(text, usize::from(*width)),
+    });
+    cells.collect()
+}
+
+fn truncate_middle(text: &str, width: usize) -> String {
+    if text.width() <= width {
         return text.to_owned();
     }
-    let visible = width.saturating_sub(1);
-    let tail = if text.contains(' ') { 0 } else { visible / 2 };
-    let head = text.chars().take(visible.saturating_sub(tail));
-    let tail = text.chars().skip(length.saturating_sub(tail));
-    head.chain(['…']).chain(tail).collect()
+    let mut suffixes = text.char_indices().filter_map(|(at, _)| text.get(at..));
+    let tail = suffixes.find(|it| it.width() <= width.saturating_sub(1) / 2);
+    let tail = tail.unwrap_or_default();
+    table::truncate(text, width.saturating_sub(tail.width())) + tail
 }
 
 #[cfg(test)]
@@ -77,10 +104,15 @@ mod tests {
         );
         let narrow = widths(&["NAMESPACE", "KEY", "SLOTS"], rows(), 34);
         assert_eq!(narrow, [13, 13, 6]);
-        assert_eq!(truncate(&row[0], narrow[0]), "paymen…europe");
-        assert_eq!(truncate(&row[1], narrow[1]), "render…-x7k2p");
-        assert_eq!(truncate(&row[2], narrow[2]), "100000");
-        assert_eq!(truncate("No controller has seen it", 9), "No contr…");
+        assert_eq!(
+            truncate(&row, &narrow),
+            ["paymen…europe", "render…-x7k2p", "100000"]
+        );
+        let row = ["Job frames-0412", "名前を待つ", "No controller has seen it"].map(str::to_owned);
+        assert_eq!(
+            truncate(&row, &[9, 7, 9]),
+            ["Job …0412", "名前…つ", "No contr…"]
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::cli::live::views::{Limit, Route, View};
 use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::printable;
 use crate::cli::query::explain::Explanation;
+use crate::cli::query::holds;
 use crate::ledger::Micros;
 
 /// The maximum number of problems displayed above the limits. `sluice ui` displays all of them.
@@ -33,7 +34,19 @@ const LIMIT_COLUMNS: [&str; 8] = [
     "STATE",
 ];
 
-const REQUEST_COLUMNS: [&str; 7] = ["PLACE", "NAMESPACE", "NAME", "OWNER", "SLOTS", "SINCE", ""];
+const REQUEST_COLUMNS: [&str; 8] = [
+    "PLACE",
+    "NAMESPACE",
+    "NAME",
+    "OWNER",
+    "SLOTS",
+    "SINCE",
+    "UNTIL",
+    "",
+];
+
+/// The cells of a table row, and its style.
+type StyledRow = (Vec<String>, Style);
 
 /// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -198,8 +211,8 @@ impl Screen {
         let mut state = TableState::new();
         match &self.view {
             Some(View::Why(detail)) => {
-                let text =
-                    Paragraph::new(format_explanation(&detail.answer)).wrap(Wrap { trim: false });
+                let text = Paragraph::new(format_explanation(&detail.answer, self.now))
+                    .wrap(Wrap { trim: false });
                 frame.render_widget(text, body);
             }
             Some(View::All(_) | View::Found(_) | View::Limit(_)) => {
@@ -271,8 +284,24 @@ impl Screen {
     }
 
     fn table(&self, available: u16) -> Table<'_> {
-        let bar = columns::bar_width(available);
-        let (headings, rows): (&[&str], Vec<(Vec<String>, Style)>) = match &self.view {
+        let widths = |headings: &[&str], rows: &[StyledRow]| {
+            let texts = rows.iter().map(|(cells, _)| cells.as_slice());
+            columns::widths(headings, texts, available)
+        };
+        let (headings, rows) = self.cells(0);
+        let (headings, rows) = self.cells(columns::bar_width(&widths(&headings, &rows), available));
+        let widths = widths(&headings, &rows);
+        let rows = rows
+            .iter()
+            .map(|(cells, style)| Row::new(columns::truncate(cells, &widths)).style(*style));
+        Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
+            .header(Row::new(headings))
+            .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
+    }
+
+    /// Returns the headings and rows of the view, with usage bars of width `bar`.
+    fn cells(&self, bar: u16) -> (Vec<&'static str>, Vec<StyledRow>) {
+        let (headings, mut rows): (&[&str], Vec<StyledRow>) = match &self.view {
             Some(View::Limit(limit)) => {
                 let holders = limit
                     .holders
@@ -301,16 +330,22 @@ impl Screen {
             }
             Some(View::Why(_) | View::Gone { .. }) | None => (&[], Vec::new()),
         };
-        let texts = rows.iter().map(|(cells, _)| cells.as_slice());
-        let widths = columns::widths(headings, texts, available);
-        let rows = rows.into_iter().map(|(cells, style)| {
-            let cells = cells.iter().zip(&widths);
-            let cells = cells.map(|(text, width)| columns::truncate(text, *width));
-            Row::new(cells.collect::<Vec<_>>()).style(style)
-        });
-        Table::new(rows, widths.iter().map(|it| Constraint::Length(*it)))
-            .header(Row::new(headings.iter().copied()))
-            .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
+        let mut headings = headings.to_vec();
+        let is_unused = |at: &usize| {
+            rows.iter()
+                .all(|it| it.0.get(*at).is_none_or(String::is_empty))
+        };
+        if let Some(at) = headings
+            .iter()
+            .position(|it| *it == "UNTIL")
+            .filter(is_unused)
+        {
+            headings.remove(at);
+            for (cells, _) in &mut rows {
+                cells.remove(at);
+            }
+        }
+        (headings, rows)
     }
 
     fn limit_cells(&self, it: &LiveLimitRow, bar: u16) -> [String; 8] {
@@ -345,8 +380,13 @@ impl Screen {
     }
 
     /// Formats a holder, or a waiting request with its queue position.
-    fn request_cells(&self, position: &str, it: &RequestRow) -> [String; 7] {
-        let owner = it.owner.as_deref().unwrap_or_default();
+    fn request_cells(&self, position: &str, it: &RequestRow) -> [String; 8] {
+        let owner: Vec<&str> = it
+            .user
+            .iter()
+            .chain(&it.owner)
+            .map(String::as_str)
+            .collect();
         let name = match it.count {
             1 => it.short(),
             count => format!("{} and {} more", it.short(), count.saturating_sub(1)),
@@ -360,9 +400,10 @@ impl Screen {
             position.to_owned(),
             it.namespace.clone(),
             name,
-            printable(owner),
+            printable(&owner.join(": ")),
             slots.or_else(|| it.mode.clone()).unwrap_or_default(),
             self.age(Some(it.since)),
+            holds::end_cell(it.until, self.now),
             detail.map(|it| printable(it)).unwrap_or_default(),
         ]
     }
@@ -404,14 +445,15 @@ fn lines(text: &str, width: u16) -> usize {
     text.chars().count().div_ceil(width)
 }
 
-fn format_explanation(detail: &Explanation) -> String {
+fn format_explanation(detail: &Explanation, now: Micros) -> String {
     let command = detail.command.as_ref();
     let remedy = command.map(|it| format!("\nsuggested fix: {it}\n"));
     format!(
-        "{}\n\n{}\n{}",
+        "{}\n\n{}\n{}\n{}",
         detail.reason,
         printable(&detail.message),
-        remedy.unwrap_or_default()
+        remedy.unwrap_or_default(),
+        detail.requester_and_holds(now).join("\n")
     )
 }
 

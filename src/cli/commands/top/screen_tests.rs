@@ -32,7 +32,11 @@ fn press(screen: &mut Screen, snapshot: &LiveSnapshot, key: KeyCode) -> KeyActio
 }
 
 fn render(screen: &Screen) -> Vec<String> {
-    let mut terminal = Terminal::new(TestBackend::new(100, 8)).unwrap();
+    render_at(screen, 100)
+}
+
+fn render_at(screen: &Screen, columns: u16) -> Vec<String> {
+    let mut terminal = Terminal::new(TestBackend::new(columns, 8)).unwrap();
     terminal.draw(|frame| screen.draw(frame)).unwrap();
     let buffer = terminal.backend().buffer();
     let width = usize::from(buffer.area.width);
@@ -144,4 +148,42 @@ fn named_limit_shows_holder_names_and_escaped_pause_reasons() {
         words(&lines[4]),
         ["holds", "team", "a", "1", "(amber)", "10m"]
     );
+}
+
+#[test]
+fn names_are_whole_at_80_columns_at_the_expense_of_bars_and_messages() {
+    let name = "render-licences-arnold-in-europe-a";
+    let paused = fixtures::limit(name, json!({"slots": 3, "mode": "Paused"}), &[]);
+    let pod = "frames-of-the-third-episode-x7k2p";
+    let waiting = fixtures::waiting(pod, 1, json!({"sluice.dev/slots": name}));
+    let snapshot = fixtures::live_snapshot(&[paused], &[waiting]);
+    let mut screen = Screen::new(None);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    assert_eq!(
+        words(&render_at(&screen, 80)[2]),
+        ["team", name, "0", "3", "1", "9m", "Paused"]
+    );
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let row = &render_at(&screen, 80)[2];
+    assert!(row.contains(pod) && row.ends_with('…'), "{row}");
+}
+
+#[test]
+fn a_hold_shows_its_user_reason_and_end() {
+    let hold = fixtures::hold("h", "14:10:00");
+    let snapshot = fixtures::live_snapshot(&[fixtures::held_limit("h")], &[hold]);
+    let mut screen = Screen::new(None);
+    press(&mut screen, &snapshot, KeyCode::Null);
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let now = snapshot.cluster.now;
+    let end = holds::end_cell(Some(Time(Micros(now.0 + 4 * 3_600_000_000))), now);
+    let lines = render_at(&screen, 80);
+    assert!(lines[1].ends_with("UNTIL"), "{lines:#?}");
+    assert_eq!(
+        words(&lines[2]).join(" "),
+        format!("holds team claim/h ana: demo 1 10m {end}")
+    );
+    press(&mut screen, &snapshot, KeyCode::Enter);
+    let summary = format!("held by ana until {end} (\"demo\")");
+    assert!(render(&screen).contains(&summary), "{:#?}", render(&screen));
 }
