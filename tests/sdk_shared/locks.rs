@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sluice::api::LockSpec;
-use sluice::client::{AcquireError, LockError, LockManager, Wait as _};
+use sluice::api::{ClaimIfMissing, LockSpec};
+use sluice::client::{AcquireError, LockError, LockManager, OnDemandLock, Wait as _};
 
 use super::blocking::{Overlap, off_runtime};
 use super::{SOON, Stage};
@@ -237,5 +237,51 @@ pub(crate) async fn missing_locks_are_created_only_on_request(stage: &impl Stage
             "{key}"
         );
         creates.release(key, "a").await.unwrap();
+    }
+}
+
+pub(crate) async fn each_branch_gets_its_own_lock_in_one_step(stage: &impl Stage) {
+    let (one, other) = (stage.client().await, stage.client().await);
+    let mut held = Vec::new();
+    for branch in ["main", "feature/login", "feature/ABC_12", "feature/abc-12"] {
+        // Both create the lock concurrently, and exactly one gets it.
+        let attempts = [&one, &other].map(|it| it.request().lock_on_demand(branch).try_acquire());
+        let attempts = futures::future::join_all(attempts).await;
+        let (won, lost): (Vec<_>, Vec<_>) = attempts.into_iter().partition(Result::is_ok);
+        assert_eq!((won.len(), lost.len()), (1, 1), "{branch}: {lost:?}");
+        let lost = lost[0].as_ref().unwrap_err().to_string();
+        assert!(
+            lost.contains("is not free") && lost.contains(branch),
+            "{lost}"
+        );
+        held.extend(won.into_iter().flatten());
+        assert!(held.last().unwrap().token(branch).is_some());
+    }
+    assert_eq!(
+        other.lock_manager().is_locked("feature/ABC_12").await,
+        Ok(true)
+    );
+    for client in [&one, &other] {
+        let reading = client
+            .request()
+            .lock_on_demand(OnDemandLock::new("day 1").shared());
+        held.push(reading.timeout(SOON).acquire().await.unwrap());
+    }
+    let request = || one.request().lock_on_demand("main");
+    let missing = request().slots("nowhere", 1).acquire().await;
+    assert!(
+        matches!(missing, Err(AcquireError::Missing { .. })),
+        "{missing:?}"
+    );
+    for invalid in [
+        request().if_missing(ClaimIfMissing::Ignore),
+        request().lock_on_demand("x".repeat(1_025)),
+        request().lock_on_demand(format!("{}/main", one.namespace())),
+    ] {
+        let error = invalid.acquire().await.unwrap_err();
+        assert!(matches!(error, AcquireError::Invalid(_)), "{error}");
+    }
+    for slots in held {
+        slots.release().await.unwrap();
     }
 }

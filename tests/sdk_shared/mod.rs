@@ -2,6 +2,7 @@
 //! (`tests/embedded.rs`) and against a real control plane (`tests/it/sdk/shared.rs`).
 
 mod acquiring;
+mod advice;
 mod blocking;
 mod ending;
 mod locks;
@@ -15,6 +16,7 @@ use sluice::api::ConcurrencyLimitSpec;
 use sluice::client::{Client, ClientBuilder, Event};
 
 pub(crate) use acquiring::*;
+pub(crate) use advice::*;
 pub(crate) use blocking::*;
 pub(crate) use ending::*;
 pub(crate) use locks::*;
@@ -133,6 +135,7 @@ macro_rules! all_sdk_tests {
             blocking_code_releases_a_lock_of_async_code, only_the_holder_can_release_a_lock,
             acquiring_a_lock_again_does_not_extend_the_hold,
             a_released_lock_goes_to_the_waiting_request, missing_locks_are_created_only_on_request,
+            each_branch_gets_its_own_lock_in_one_step, advice_follows_from_the_cause,
             a_name_belongs_to_one_holder_until_it_is_released,
             names_are_found_by_key_or_first_segment, a_template_creates_a_named_limit,
             a_loop_stops_using_a_paused_or_retired_name, a_wait_for_paused_names_reports_them,

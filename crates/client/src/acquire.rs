@@ -1,5 +1,7 @@
 //! The caller's side of an acquisition, which only waits for the I/O thread to report the result.
 
+mod on_demand;
+
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -227,6 +229,14 @@ enum Attempt {
 }
 
 async fn wait(request: Request) -> Result<Slots, AcquireError> {
+    match request.on_demand.is_empty() {
+        true => wait_for_existing(request).await,
+        false => Box::pin(on_demand::wait(request)).await,
+    }
+}
+
+/// Acquires without creating locks.
+async fn wait_for_existing(request: Request) -> Result<Slots, AcquireError> {
     let is_remote = || request.client.engine().store().direct().is_none();
     match request.draft.timeout {
         Some(timeout) if !timeout.is_zero() && timeout < SHORT_TIMEOUT && is_remote() => {

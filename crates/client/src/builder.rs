@@ -310,32 +310,8 @@ impl std::fmt::Debug for ClientBuilder {
 /// Returns a human-readable holder description: the host name and process ID.
 fn default_holder() -> String {
     let variable = std::env::var("HOSTNAME").ok().filter(|it| !it.is_empty());
-    let host = variable.or_else(host_name);
+    let host = variable.or_else(crate::data::host_name);
     let trimmed = host.as_deref().map_or("unknown host", str::trim);
     let short: String = trimmed.chars().take(200).collect();
     format!("{short}, process {}", std::process::id())
-}
-
-/// Returns the kernel's host name. Most shells do not export `HOSTNAME`.
-fn host_name() -> Option<String> {
-    #[cfg(unix)]
-    let name = Some(
-        rustix::system::uname()
-            .nodename()
-            .to_string_lossy()
-            .into_owned(),
-    );
-    #[cfg(not(unix))]
-    let name = std::env::var("COMPUTERNAME").ok();
-    name.filter(|it| !it.is_empty())
-}
-
-#[cfg(all(test, unix))]
-mod tests {
-    #[test]
-    fn the_host_name_is_that_of_uname() {
-        let uname = std::process::Command::new("uname").arg("-n").output();
-        let expected = String::from_utf8(uname.unwrap().stdout).unwrap();
-        assert_eq!(super::host_name().as_deref(), Some(expected.trim()));
-    }
 }

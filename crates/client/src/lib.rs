@@ -19,6 +19,7 @@
 //!   [`Slots`] guard, which releases the slots when dropped.
 //! - [`Slots::name`] returns which slot was granted, if the limit has slot names.
 //! - [`Client::rate_limit`] takes slots that refill over time; see [`RateLimit`].
+//! - [`Request::lock_on_demand`] acquires a lock for a branch or partition; see [`OnDemandLock`].
 //! - [`Client::embedded`] enforces limits within one process, without a cluster.
 //! - [`Client::scope`] releases everything that was acquired in a [`Scope`].
 //! - [`Client::worker`] targets the limits of one [`Worker`] in a family.
@@ -41,7 +42,8 @@
 // `tests/it/purity.rs`), and code belongs in the lowest layer that has everything it needs.
 //
 // acquire, request, rate, rate_charge          the request API
-// builder, drain, worker, scope, locks, wait   the rest of the public API
+// builder, drain, worker, scope, locks, wait,  the rest of the public API
+// back_off
 // client               the `Client` handle
 // reuse                claim pooling and rate allotments
 // claim                claim tasks and the `Slots` guard
@@ -55,6 +57,7 @@
 // Pure modules have unit tests; `tests/it/sdk` tests the rest against a real control plane.
 
 mod acquire;
+mod back_off;
 mod builder;
 mod claim;
 mod client;
@@ -95,9 +98,12 @@ pub use cluster::{Cluster, ServerClock};
 pub use data::{
     AcquireError, ConnectError, NameError, ReleaseError, RunError, TryAcquireError, WouldDeadlock,
 };
+pub use data::{Advice, Denial, OnDemandLock};
 pub use data::{ClaimRef, Explanation, Keys, LeaseState, Loss, Obstacles, Pod, PodUnknown, Token};
 #[doc(hidden)]
-pub use data::{Clock, SeededBug, Stamp, SystemClock, backoff, random};
+pub use data::{
+    Clock, SeededBug, Stamp, SystemClock, backoff, limit_entries, lock_entries, random,
+};
 #[cfg(feature = "cluster")]
 pub use data::{CredentialsError, KubeconfigError};
 pub use drain::DrainGuard;

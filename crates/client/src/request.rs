@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Client;
-use crate::data::{Draft, Explanation, Keys, Pod};
+use crate::data::{Draft, Explanation, Keys, OnDemandLock, Pod, limit_entries, lock_entries};
 use crate::hold::ScopeTracker;
 use sluice_api::claim::ClaimIfMissing;
 use sluice_api::limit::ConcurrencyLimitSpec;
@@ -64,6 +64,7 @@ pub struct Request {
     pub(crate) explanation: Option<Explanation>,
     pub(crate) max_retries: Option<u32>,
     pub(crate) tracker: Option<Arc<ScopeTracker>>,
+    pub(crate) on_demand: Vec<OnDemandLock>,
 }
 
 impl Client {
@@ -72,8 +73,8 @@ impl Client {
         Request::new(self.clone(), self.defaults().draft.clone())
     }
 
-    /// Creates a request for one slot of each of these limits. Use [`Request::occupy`] to request
-    /// more.
+    /// Creates a request for one slot of each of these limits. To request more, write a key as in
+    /// an annotation, such as `db=2`, or use [`Request::occupy`].
     ///
     /// If `keys` is empty, nothing is sent and the resulting [`Slots`](crate::Slots) hold nothing.
     pub fn concurrency(&self, keys: impl Keys) -> Request {
@@ -90,14 +91,15 @@ impl Request {
             explanation: None,
             max_retries: None,
             tracker: None,
+            on_demand: Vec::new(),
         }
     }
 
     /// Creates a request for one slot of each of these limits. Duplicate keys are ignored.
     pub(crate) fn for_keys(client: Client, keys: impl Keys, mut draft: Draft) -> Self {
-        for key in keys.keys() {
-            if !draft.slots.iter().any(|(known, _)| *known == key) {
-                draft.slots.push((key, 1));
+        for entry in keys.keys().into_iter().flat_map(|it| limit_entries(it, 1)) {
+            if !draft.slots.contains(&entry) {
+                draft.slots.push(entry);
             }
         }
         Self::new(client, draft)
@@ -108,7 +110,7 @@ impl Request {
     /// Repeated calls for the same limit add up. Requesting zero slots fails with
     /// [`AcquireError::Invalid`](crate::AcquireError::Invalid).
     pub fn slots(mut self, limit: impl Into<String>, slots: u32) -> Self {
-        self.draft.slots.push((limit.into(), slots));
+        self.draft.slots.extend(limit_entries(limit.into(), slots));
         self
     }
 
@@ -122,13 +124,24 @@ impl Request {
 
     /// Adds a lock in exclusive mode: no other request can hold it at the same time.
     pub fn lock(mut self, lock: impl Into<String>) -> Self {
-        self.draft.locks.push((lock.into(), LockMode::Exclusive));
+        let locks = lock_entries(lock.into(), LockMode::Exclusive);
+        self.draft.locks.extend(locks);
         self
     }
 
     /// Adds a lock in shared mode: other shared holders can hold it at the same time.
     pub fn lock_shared(mut self, lock: impl Into<String>) -> Self {
-        self.draft.locks.push((lock.into(), LockMode::Shared));
+        let locks = lock_entries(lock.into(), LockMode::Shared);
+        self.draft.locks.extend(locks);
+        self
+    }
+
+    /// Adds a lock with any name, such as a branch, and creates it if it does not exist. See
+    /// [`OnDemandLock`].
+    ///
+    /// The request is invalid unless [`if_missing`](Request::if_missing) is `Deny`, the default.
+    pub fn lock_on_demand(mut self, lock: impl Into<OnDemandLock>) -> Self {
+        self.on_demand.push(lock.into());
         self
     }
 
@@ -268,6 +281,7 @@ impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request")
             .field("draft", &self.draft)
+            .field("on_demand", &self.on_demand)
             .field("max_retries", &self.max_retries)
             .finish_non_exhaustive()
     }

@@ -53,7 +53,8 @@ pub(super) async fn a_program_lives_as_long_as_its_pod(space: &Space) {
         let told = error.to_string();
         assert!(
             told.contains(&format!("pod \"{}\" did not send this request", pod.name()))
-                && told.contains("omit the pod in the SDK, or --pod for `sluice run`"),
+                && told.ends_with("or do not bind the claim to a pod")
+                && error.advice() == Some(sluice::client::Advice::UnbindPod),
             "{told}"
         );
     }

@@ -50,3 +50,38 @@ async fn a_claim_that_has_ended_makes_room() {
     second.release().await.unwrap();
     finish_empty(world, "gpu").await;
 }
+
+#[tokio::test]
+async fn a_claim_records_the_host_of_its_current_process() {
+    use kube::api::{Patch, PatchParams};
+    use sluice::api::{SlotClaim, names};
+
+    let world = World::with_limit("sdk-host", "gpu", 1).await;
+    let (one, other) = (client(&world).await, client(&world).await);
+    let slots = one.concurrency("gpu").id("job").acquire().await.unwrap();
+    let claims = world.api::<SlotClaim>();
+    let annotations = async || {
+        claims
+            .get("job")
+            .await
+            .unwrap()
+            .metadata
+            .annotations
+            .unwrap()
+    };
+    let recorded = annotations().await;
+    let uname = std::process::Command::new("uname").arg("-n").output();
+    assert_eq!(
+        recorded[names::HOST].as_bytes(),
+        uname.unwrap().stdout.trim_ascii()
+    );
+    let elsewhere = serde_json::json!({"metadata": {"annotations": {
+        (names::HOST): "elsewhere", (names::ADDRESSES): "192.0.2.1",
+    }}});
+    let (options, patch) = (PatchParams::default(), Patch::Merge(elsewhere));
+    claims.patch("job", &options, &patch).await.unwrap();
+    let resumed = other.resume(slots.detach().unwrap()).await.unwrap();
+    assert_eq!(annotations().await, recorded);
+    resumed.release().await.unwrap();
+    world.finish().await;
+}

@@ -14,6 +14,7 @@ mod holder_log;
 mod identity;
 mod ids;
 mod killed;
+mod locks;
 mod losing;
 mod names;
 mod partition;

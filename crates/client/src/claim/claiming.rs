@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::{EventContext, StoreCall, StoreResponse};
-use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp};
+use crate::data::{AcquireError, Backoff, ClaimRef, Plan, Stamp, advice};
 use crate::engine::host_id;
 use crate::hold::Origin;
 use crate::store::{ClaimVersion, StoreError, Swap};
@@ -40,7 +40,6 @@ pub(super) struct AcquireParams {
     pub(super) name: String,
     /// This client's session ID, which identifies the claims that it owns.
     pub(super) session: String,
-    pub(super) namespace: String,
     /// UID of the claim that an earlier acquisition by this client held under this name and has
     /// given up.
     pub(super) previous: Option<String>,
@@ -299,7 +298,7 @@ impl Claiming {
         match &found.spec.pod_ref {
             Some(bound_pod) if pod.as_ref() != Some(bound_pod) => {
                 Err(AcquireError::Invalid(format!(
-                    "claim {} is bound to pod {}: only a client in that pod (ClientBuilder::pod) can resume it",
+                    "claim {} is bound to pod {}: only a client that is bound to that pod can resume it",
                     claim.name, bound_pod.name
                 )))
             }
@@ -402,22 +401,13 @@ impl Claiming {
     fn map_error(&self, error: StoreError) -> AcquireError {
         let description = &self.params.plan.summary;
         match error {
-            StoreError::Forbidden(why) if self.params.plan.spec.pod_ref.is_some() => {
-                AcquireError::Forbidden(format!(
-                    "{why} (run in that pod with its mounted token, or do not bind the claim to a pod: omit the pod in the SDK, \
-                     or --pod for `sluice run`)"
-                ))
-            }
             StoreError::Forbidden(why) => AcquireError::Forbidden(why),
             StoreError::Invalid(why) | StoreError::Refused(why) => {
                 AcquireError::Invalid(format!("{description}: {why}"))
             }
             StoreError::NotFound(why) => AcquireError::Missing {
                 request: description.clone(),
-                detail: format!(
-                    "{why}; check that Sluice is installed and that namespace {} exists",
-                    self.params.namespace
-                ),
+                detail: advice::not_found(&why),
             },
             StoreError::Exists(why) | StoreError::Unknown(why) | StoreError::Busy { why, .. } => {
                 self.unavailable(&why)

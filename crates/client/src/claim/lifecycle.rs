@@ -28,7 +28,7 @@ use super::claiming::{AcquireParams, Claimed, Claiming};
 use super::events::{Action, EventContext, LifecycleEvent, StoreCall, StoreResponse, TaskOutcome};
 use super::holding;
 use super::releasing::Releasing;
-use crate::data::{AcquireError, LeaseState, Loss, Stamp, lease_or_default};
+use crate::data::{AcquireError, LeaseState, Loss, Stamp, advice, lease_or_default};
 use crate::hold::{ClaimLease, Intent, Origin, RenewalSequence};
 use crate::store::{ClaimVersion, StoreError};
 use sluice_api::claim::{ClaimKind, ClaimPhase};
@@ -457,7 +457,8 @@ impl ClaimLifecycle {
             self.actions.push(Action::LimitsMissing);
         }
         let request = self.params.plan.summary.clone();
-        let (reason, detail) = (status.reason.clone(), status.message.clone());
+        let reason = status.reason.clone();
+        let detail = advice::for_claims(&status.message).to_owned();
         self.actions.push(match status.phase {
             ClaimPhase::TimedOut => Action::TimedOut,
             ClaimPhase::Denied if is_missing(&reason) => {

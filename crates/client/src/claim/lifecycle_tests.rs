@@ -137,7 +137,6 @@ fn lifecycle() -> ClaimLifecycle {
         plan: Arc::new(plan()),
         name: "job".to_owned(),
         session: SESSION.to_owned(),
-        namespace: "default".to_owned(),
         previous: None,
         create_in_doubt: false,
         detached: None,

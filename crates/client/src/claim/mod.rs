@@ -247,7 +247,6 @@ fn acquire_params(engine: &Engine, hold: &Hold, plan: &Arc<Plan>) -> AcquirePara
         plan: Arc::clone(plan),
         name: hold.name().to_owned(),
         session: engine.session().to_owned(),
-        namespace: engine.store().namespace().to_owned(),
         previous: None,
         create_in_doubt: engine.is_in_doubt(hold.name()),
         detached: None,

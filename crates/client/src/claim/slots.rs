@@ -5,7 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::data::{ClaimRef, LeaseState, Loss, NameError, NameQuery, ReleaseError, Token, Wanted};
+use crate::data::{
+    ClaimRef, LeaseState, Loss, NameError, NameQuery, OnDemandLock, ReleaseError, Token, Wanted,
+};
 use crate::engine::Engine;
 use crate::hold::{Hold, Intent};
 
@@ -77,9 +79,12 @@ impl Slots {
         held.map(|held| held.hold.tokens()).unwrap_or_default()
     }
 
-    /// Returns the fencing token for the limit or lock with this key.
+    /// Returns the fencing token for the limit or lock with this key, or for the [`OnDemandLock`]
+    /// with this name.
     pub fn token(&self, key: &str) -> Option<i64> {
-        let found = self.tokens().into_iter().find(|token| token.key == key);
+        let tokens = self.tokens();
+        let find = |key: &str| tokens.iter().find(|token| token.key == key);
+        let found = find(key).or_else(|| find(&OnDemandLock::new(key).key().ok()?));
         found.map(|token| token.token)
     }
 

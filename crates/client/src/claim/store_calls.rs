@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::events::{StoreCall, StoreResponse};
-use crate::data::Plan;
+use crate::data::{Plan, Wanted};
 use crate::engine::Engine;
-use crate::store::{NewClaim, StoreError};
+use crate::store::{NewClaim, Store, StoreError};
 use sluice_api::claim::SlotClaimSpec;
 
 /// Timeout for the first request of a try-once acquisition, so that an unresponsive server does not
@@ -48,6 +48,9 @@ async fn call_store(
             if matches!(created, Ok(()) | Err(StoreError::Exists(_))) {
                 engine.record_limit(&key, true);
             }
+            if matches!(created, Err(StoreError::Exists(_))) {
+                engine.spawn(warn_if_size_differs(Arc::clone(store), key, template.slots));
+            }
             created.map(|()| StoreResponse::Done)
         }
         StoreCall::Create(user) => {
@@ -80,5 +83,20 @@ async fn call_store(
         }
         // Handled by the task without contacting the server.
         StoreCall::LockName => Ok(StoreResponse::Done),
+    }
+}
+
+/// Warns if an existing limit does not have the `slots` that the caller wanted to create it with.
+async fn warn_if_size_differs(store: Arc<dyn Store>, key: String, slots: i32) {
+    let wanted = [Wanted { lock: false, key }];
+    let status = store.limit_statuses(&wanted).await.pop();
+    let actual = status.and_then(|it| it.found?.slots);
+    if let Some(actual) = actual.filter(|it| *it != i64::from(slots)) {
+        let key = &wanted[0].key;
+        tracing::warn!(
+            target: "sluice::client",
+            "limit {key} already exists with {actual} slots, so it is not created with {slots}; \
+             to change it, run `sluice set slots {key} {slots}`"
+        );
     }
 }

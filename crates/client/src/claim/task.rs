@@ -183,7 +183,7 @@ impl Task {
         let grant = Grant {
             missing: self.caller.plan().missing(&tokens, namespace),
             tokens,
-            slot_names: claim.status.grants.iter().cloned().collect(),
+            slot_names: claim.status.grants.iter().collect(),
             recorded_tokens: claim.status.grants.iter().map(|it| it.token).collect(),
             uses: uses.unwrap_or(1),
             copies: claim.spec.copies_in(&claim.status),

@@ -8,7 +8,7 @@ use sluice_api::limit::{ConcurrencyLimit, ConcurrencyLimitSpec};
 use sluice_api::lock::Lock;
 use sluice_api::names;
 use sluice_api::status::{self, HolderKind, Lease, LedgerStatus};
-use sluice_core::Level;
+use sluice_core::{Level, NAMES_SCHEMA};
 
 use crate::convert::limit_spec;
 use crate::data::{Found, HeldBy, LimitStatus, Wanted};
@@ -70,6 +70,10 @@ pub(crate) async fn status(
 }
 
 fn name_status<A>(spec: &ConcurrencyLimitSpec, status: &LedgerStatus<A>) -> NameStatus {
+    // A limit that has lost its names in a rollback still has their schema.
+    if spec.slot_names.is_empty() && i64::from(status.schema) != NAMES_SCHEMA {
+        return NameStatus::default();
+    }
     let Ok(spec) = limit_spec(spec.clone()) else {
         return NameStatus::default();
     };

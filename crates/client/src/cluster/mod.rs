@@ -7,13 +7,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | `requests`, `apiserver` | single requests and error classification (shared with the controller) |
-//! | `identity` | the user name that owns the claims |
+//! | `identity`, `host` | the user name that owns the claims; the host name and addresses that they record |
 //! | `warnings` | logs when a priority is lowered |
 //! | `watch`, `limits` | the claim watch; the state of limits and locks |
 //! | `connect`, `server_clock` | connections without retries, and the server's time (shared with the controller) |
 
 pub mod apiserver;
 pub(crate) mod connect;
+mod host;
 mod identity;
 mod limits;
 mod requests;
@@ -21,6 +22,7 @@ mod server_clock;
 mod warnings;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -71,6 +73,8 @@ pub struct Cluster {
     claims: String,
     identity: Arc<Identity>,
     warnings: Arc<PriorityWarnings>,
+    /// The annotations that identify this host.
+    host: Arc<Value>,
 }
 
 impl Cluster {
@@ -81,9 +85,10 @@ impl Cluster {
     pub fn connect(config: Config, namespace: Option<String>) -> Result<Self, ConnectError> {
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         let server = config.cluster_url.to_string();
+        let host = host::annotations(config.cluster_url.host());
         let (client, _, auth) = connect::open(config.clone(), None)?;
         let (renewals, _, _) = connect::open(config, None)?;
-        let cluster = Self::new(client, renewals, namespace, Some(auth));
+        let cluster = Self::new(client, renewals, namespace, Some(auth), host);
         Ok(Self {
             server: Some(server),
             ..cluster
@@ -93,7 +98,13 @@ impl Cluster {
     /// Wraps an existing kube client, which is also used for renewals.
     pub fn of(client: Client, namespace: Option<String>) -> Self {
         let namespace = namespace.unwrap_or_else(|| client.default_namespace().to_owned());
-        Self::new(client.clone(), client, namespace, None)
+        Self::new(
+            client.clone(),
+            client,
+            namespace,
+            None,
+            host::annotations(None),
+        )
     }
 
     fn new(
@@ -101,6 +112,7 @@ impl Cluster {
         renewals: Client,
         namespace: String,
         auth: Option<Arc<AuthClient>>,
+        host: Value,
     ) -> Self {
         let claims = SlotClaim::url_path(&(), Some(&namespace));
         Self {
@@ -110,8 +122,24 @@ impl Cluster {
             namespace,
             server: None,
             warnings: Arc::default(),
+            host: Arc::new(host),
             claims,
         }
+    }
+
+    /// Renews a hold and sets its end time, provided that its renewal number equals `last`.
+    #[doc(hidden)]
+    pub async fn renew_until(
+        &self,
+        at: &ClaimAt,
+        last: i64,
+        until: Timestamp,
+    ) -> Result<ClaimVersion, StoreError> {
+        let mut renew = renewal(last.saturating_add(1));
+        renew["until"] = json!(until.to_string());
+        let change = json!({"op": "replace", "path": "/spec/renew", "value": renew});
+        self.change(&self.renewals, at, Some(last), vec![change])
+            .await
     }
 
     fn claim(&self, name: &str) -> String {
@@ -214,10 +242,14 @@ impl Store for Cluster {
         if let Some(pod) = &claim.spec.pod_ref {
             labels[names::POD_UID] = json!(pod.uid);
         }
+        let annotations = self.host.as_object().into_iter().flatten();
+        let annotations: BTreeMap<_, _> = annotations.filter(|it| !it.1.is_null()).collect();
         let mut body = json!({
             "apiVersion": names::API_VERSION,
             "kind": "SlotClaim",
-            "metadata": {"name": claim.name, "namespace": self.namespace, "labels": labels},
+            "metadata": {
+                "name": claim.name, "namespace": self.namespace, "labels": labels, "annotations": annotations,
+            },
             "spec": claim.spec,
         });
         let mut created = self.post(&body, claim.spec.priority).await;
@@ -279,6 +311,7 @@ impl Store for Cluster {
                 "uid": swap.at.uid,
                 "resourceVersion": swap.version.to_string(),
                 "labels": {(names::SESSION): swap.session},
+                "annotations": self.host.as_ref(),
             },
             "spec": {"session": swap.session, "renew": renewal(swap.new_seq)},
         });
@@ -384,6 +417,7 @@ fn renewal(seq: i64) -> Value {
     let renewal = claim::Renewal {
         seq,
         time: Some(format!("{:.6}", Timestamp::now())),
+        until: None,
     };
     serde_json::to_value(renewal).unwrap_or_default()
 }

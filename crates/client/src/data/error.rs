@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::Loss;
+use super::{Denial, Loss, advice};
 
 /// The error returned by a blocking wait on a client's I/O thread, which would deadlock.
 ///
@@ -48,7 +48,7 @@ pub struct WouldDeadlock;
 #[non_exhaustive]
 pub enum AcquireError {
     /// The request was not granted in time.
-    #[error("{request} was not granted within {}: {detail}", seconds(*.waited))]
+    #[error("{request} was not granted within {}: {}", seconds(*.waited), without_subject(.request, .detail))]
     Timeout {
         /// A summary of the request.
         request: String,
@@ -88,8 +88,8 @@ pub enum AcquireError {
         /// How the existing claim differs.
         detail: String,
     },
-    /// The user is not authenticated or does not have permission.
-    #[error("permission denied: {0}")]
+    /// The API server denied the request. [`AcquireError::denial`] returns why.
+    #[error("permission denied: {}", advice::denied(.0))]
     Forbidden(String),
     /// The server or the controller was unreachable, or did not respond in time.
     #[error("failed to acquire: {0}")]
@@ -117,12 +117,9 @@ impl AcquireError {
 
     /// Returns whether the API server rejected the credentials (401) rather than the operation
     /// (403).
-    ///
-    /// [`Self::Forbidden`] covers both and ends with the server's message, which for a 401 is
-    /// always `Unauthorized`.
     #[doc(hidden)]
     pub fn is_unauthenticated(&self) -> bool {
-        matches!(self, Self::Forbidden(message) if message.ends_with("Unauthorized"))
+        self.denial() == Some(Denial::Unauthenticated)
     }
 }
 
@@ -161,7 +158,7 @@ impl From<AcquireError> for io::Error {
 #[non_exhaustive]
 pub enum TryAcquireError {
     /// The slots are in use.
-    #[error("{request} is not free: {detail}")]
+    #[error("{request} is not free: {}", without_subject(.request, .detail))]
     Full {
         /// A summary of the request.
         request: String,
@@ -269,6 +266,12 @@ impl<E> From<WouldDeadlock> for RunError<E> {
     }
 }
 
+/// Removes the name of a lock from its explanation if the message already starts with it.
+fn without_subject<'a>(request: &str, detail: &'a str) -> &'a str {
+    let rest = detail.strip_prefix(request);
+    rest.and_then(|it| it.strip_prefix(": ")).unwrap_or(detail)
+}
+
 /// Formats a duration as human-readable seconds.
 pub(crate) fn seconds(duration: Duration) -> String {
     if duration.subsec_millis() == 0 {
@@ -297,5 +300,10 @@ mod tests {
         let error = io::Error::from(error);
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert!(!AcquireError::Closed.is_retryable());
+        let full = TryAcquireError::Full {
+            request: "lock a".to_owned(),
+            detail: "lock a: held by pod b".to_owned(),
+        };
+        assert_eq!(full.to_string(), "lock a is not free: held by pod b");
     }
 }

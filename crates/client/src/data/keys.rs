@@ -1,4 +1,66 @@
-//! Conversion of a string or a list of strings into keys.
+//! Conversion of a string or a list of strings into keys, in the grammar that annotations and the
+//! CLI use. `tests/cases/spellings.json` has the test cases.
+
+use std::collections::BTreeMap;
+
+use sluice_api::names;
+use sluice_api::request::{self, Amount, Mention, Problem};
+use sluice_api::status::LockMode;
+
+/// Parses limits such as `db`, `db=2` or `licences/matlab=2, gpu`. A limit without a number gets
+/// `slots`.
+///
+/// Text that is invalid, or whose number contradicts `slots`, is returned unchanged, and is
+/// rejected when the request is validated.
+pub fn limit_entries(text: String, slots: u32) -> Vec<(String, u32)> {
+    let entry = |(mention, written): (&Mention, &str)| match mention.amount {
+        Amount::Slots(own) if written.contains('=') => {
+            (slots == 1 || slots == own).then(|| (key_of(mention), own))
+        }
+        _ => Some((key_of(mention), slots)),
+    };
+    let parsed = needs_parsing(&text).then(|| parse(names::SLOTS, &text).ok());
+    let entries = parsed.flatten().and_then(|mentions| {
+        let entries = mentions.iter().zip(text.split(',')).map(entry);
+        entries.collect::<Option<Vec<_>>>()
+    });
+    entries.unwrap_or_else(|| vec![(text, slots)])
+}
+
+/// Like [`limit_entries`], for locks such as `deploy`, `lock/deploy` or `schema:shared`. A lock
+/// without a mode gets `mode`.
+pub fn lock_entries(text: String, mode: LockMode) -> Vec<(String, LockMode)> {
+    let entry = |(mention, written): (&Mention, &str)| match mention.amount {
+        Amount::Shared => (key_of(mention), LockMode::Shared),
+        _ if written.trim_end().ends_with(":exclusive") => (key_of(mention), LockMode::Exclusive),
+        _ => (key_of(mention), mode),
+    };
+    let parsed = needs_parsing(&text).then(|| parse(names::LOCKS, &text).ok());
+    match parsed.flatten() {
+        Some(mentions) => mentions.iter().zip(text.split(',')).map(entry).collect(),
+        None => vec![(text, mode)],
+    }
+}
+
+/// Returns false for a bare name, which keeps the common case free of allocations for parsing.
+fn needs_parsing(text: &str) -> bool {
+    let is_bare = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'.';
+    !text.bytes().all(is_bare)
+}
+
+/// Parses `text` as the value of this annotation.
+pub(super) fn parse(annotation: &str, text: &str) -> Result<Vec<Mention>, Problem> {
+    let annotations = BTreeMap::from([(annotation.to_owned(), text.to_owned())]);
+    let spec = request::parse(&annotations).map_err(|error| error.problem)?;
+    Ok(spec.map(|it| it.mentions).unwrap_or_default())
+}
+
+fn key_of(mention: &Mention) -> String {
+    match &mention.namespace {
+        Some(namespace) => format!("{namespace}/{}", mention.key),
+        None => mention.key.to_string(),
+    }
+}
 
 /// One or more limit keys: a string or a list of strings.
 ///
@@ -47,5 +109,74 @@ impl<T: AsRef<str>> Keys for &Vec<T> {
 impl<T: AsRef<str>> Keys for Vec<T> {
     fn keys(self) -> Vec<String> {
         self.as_slice().keys()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use sluice_api::Rate;
+    use sluice_api::duration::parse_timeout;
+
+    use super::*;
+    use crate::data::{Draft, OnDemandLock};
+
+    /// Returns the entries of the claim for this request, as a JSON object.
+    fn claimed(draft: Draft) -> Option<Value> {
+        let spec = draft.plan().ok()??.spec;
+        let slots = spec.slots.iter().map(|it| (&it.limit, json!(it.slots)));
+        let locks = spec.locks.iter().map(|it| (&it.lock, json!(it.mode)));
+        Some(slots.chain(locks).collect())
+    }
+
+    fn parsed(kind: &str, text: &str) -> Option<Value> {
+        match kind {
+            "rates" => {
+                let decay = text.parse().and_then(Rate::decay).ok()?;
+                Some(json!([decay.slots, decay.per_seconds]))
+            }
+            "durations" => Some(json!(parse_timeout(text).ok()?.as_millis())),
+            "limits" => claimed(Draft {
+                slots: limit_entries(text.to_owned(), 1),
+                ..Draft::default()
+            }),
+            "locks" => claimed(Draft {
+                locks: lock_entries(text.to_owned(), LockMode::Exclusive),
+                ..Draft::default()
+            }),
+            "onDemand" => OnDemandLock::new(text).key().ok().map(Value::from),
+            other => panic!("unknown kind {other}"),
+        }
+    }
+
+    #[test]
+    fn every_spelling_means_the_same_as_in_the_cli_and_in_python() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../tests/cases/spellings.json"
+        );
+        let table: BTreeMap<String, Vec<(String, Option<Value>)>> =
+            serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+        for (kind, rows) in table {
+            for (text, expected) in rows {
+                assert_eq!(parsed(&kind, &text), expected, "{kind}: {text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_invalid_spelling_says_what_to_write() {
+        for (text, slots, advice) in [
+            ("db=2", 3, "give the number only once"),
+            ("Orders_DB=2", 1, "; use orders-db=2"),
+            ("db=two", 1, "expected a whole number"),
+        ] {
+            let draft = Draft {
+                slots: limit_entries(text.to_owned(), slots),
+                ..Draft::default()
+            };
+            let error = draft.plan().unwrap_err().to_string();
+            assert!(error.contains(advice), "{error}");
+        }
     }
 }

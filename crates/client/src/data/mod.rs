@@ -3,24 +3,30 @@
 //! | module | purpose |
 //! |---|---|
 //! | `plan`, `pod`, `keys` | request options and their client-side validation |
+//! | `on_demand` | locks with arbitrary names, which are created on demand |
 //! | `granted`, `lease_state` | fencing tokens; whether a holder's lease is still valid |
 //! | `slot_names` | the names in a grant, and their lookup by key |
 //! | `limit_status`, `obstacles` | limit snapshots, and why a request is not granted |
 //! | `error`, `connect_error`, `access_error` | error types |
-//! | `clock`, `backoff`, `random` | time, retry delays and unique names |
+//! | `advice`, `denial` | the typed cause of an error, and its fix |
+//! | `clock`, `backoff`, `random`, `host_name` | time, retry delays, unique names and the host's name |
 //! | `seeded_bug` | deliberate bugs for `tests/workloads` |
 
 #[cfg(feature = "cluster")]
 mod access_error;
+pub(crate) mod advice;
 pub mod backoff;
 mod clock;
 mod connect_error;
+mod denial;
 mod error;
 mod granted;
+mod host_name;
 mod keys;
 mod lease_state;
 mod limit_status;
 mod obstacles;
+mod on_demand;
 mod plan;
 mod pod;
 pub mod random;
@@ -31,17 +37,22 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[cfg(feature = "cluster")]
 pub use access_error::{CredentialsError, KubeconfigError};
+pub use advice::Advice;
 pub(crate) use backoff::Backoff;
 pub(crate) use clock::sleep;
 pub use clock::{Clock, Stamp, SystemClock};
 pub use connect_error::ConnectError;
+pub use denial::Denial;
 pub(crate) use error::seconds;
 pub use error::{AcquireError, ReleaseError, RunError, TryAcquireError, WouldDeadlock};
 pub use granted::{ClaimRef, Token};
-pub use keys::Keys;
+pub(crate) use host_name::host_name;
+pub use keys::{Keys, limit_entries, lock_entries};
 pub use lease_state::{LeaseState, Loss};
 pub use limit_status::{Found, HeldBy, LimitStatus, Wanted};
 pub use obstacles::{Explanation, Obstacles};
+pub use on_demand::OnDemandLock;
+pub(crate) use on_demand::{hash, lock_of, with_idle_default};
 pub(crate) use plan::{Draft, Plan, lease_or_default, merged, whole_seconds};
 pub use pod::{Pod, PodUnknown};
 pub use seeded_bug::SeededBug;

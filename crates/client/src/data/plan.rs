@@ -21,7 +21,7 @@ use sluice_api::status::LockMode;
 mod checks;
 
 pub(crate) use checks::whole_seconds;
-use checks::{bad_key, check_id, invalid, seconds_within, warn_if_rounded};
+use checks::{bad_limit, bad_lock, check_id, invalid, seconds_within, warn_if_rounded};
 
 /// The caller's request options, not yet validated.
 #[derive(Clone, Debug, Default)]
@@ -152,7 +152,7 @@ impl Draft {
                     .map(drop),
                 None => QualifiedKey::check(limit),
             };
-            read.map_err(|why| bad_key("limit", limit, &why))?;
+            read.map_err(|why| bad_limit(limit, *slots, &why))?;
             if *slots == 0 {
                 return Err(invalid(format!(
                     "0 slots of limit {limit}: request at least one"
@@ -178,7 +178,7 @@ impl Draft {
         let mut merged: BTreeMap<&str, LockMode> = BTreeMap::new();
         for (lock, mode) in &self.locks {
             let read = QualifiedKey::parse(lock).and_then(|it| it.key.check_lock());
-            read.map_err(|why| bad_key("lock", lock, &why))?;
+            read.map_err(|why| bad_lock(lock, &why))?;
             let known = merged.entry(lock).or_insert(*mode);
             *known = (*known).max(*mode);
         }
@@ -319,6 +319,10 @@ impl Plan {
         let spec = &self.spec;
         if other.user != user {
             return Some(format!("it belongs to user {}", quoted(&other.user)));
+        }
+        if other.is_hold() {
+            // A takeover would remove its end time.
+            return Some("it was created by `sluice hold`".to_owned());
         }
         let differs = [
             (

@@ -74,6 +74,8 @@ fn two_requests_can_be_the_same_with_different_holders() {
         plan.difference(&other, "ann").unwrap(),
         "different slots, timeout"
     );
+    other.renew.until = Some("2026-01-31T09:30:00Z".to_owned());
+    assert!(plan.difference(&other, "ann").unwrap().contains("hold"));
 }
 
 #[test]

@@ -77,6 +77,13 @@ fn suggest(held: &[String]) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct GrantedNames(Vec<ClaimGrant>);
 
+impl<'a> FromIterator<&'a ClaimGrant> for GrantedNames {
+    fn from_iter<I: IntoIterator<Item = &'a ClaimGrant>>(grants: I) -> Self {
+        let named = grants.into_iter().filter(|it| !it.slot_names.is_empty());
+        Self(named.cloned().collect())
+    }
+}
+
 impl FromIterator<ClaimGrant> for GrantedNames {
     fn from_iter<I: IntoIterator<Item = ClaimGrant>>(grants: I) -> Self {
         let named = grants.into_iter().filter(|it| !it.slot_names.is_empty());

@@ -74,6 +74,7 @@ impl StoredClaim {
             progress: Progress::default(),
             claim: Some(claim),
             job: None,
+            unknown_annotation: None,
         };
         Self {
             view,

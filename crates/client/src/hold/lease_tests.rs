@@ -28,7 +28,10 @@ fn version(seq: i64, phase: ClaimPhase) -> ClaimVersion {
     ClaimVersion {
         spec: SlotClaimSpec {
             session: SESSION.to_owned(),
-            renew: Renewal { seq, time: None },
+            renew: Renewal {
+                seq,
+                ..Renewal::default()
+            },
             ..SlotClaimSpec::default()
         },
         status: SlotClaimStatus {

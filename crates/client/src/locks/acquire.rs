@@ -11,8 +11,9 @@ use super::key_holder::KeyHolder;
 use super::{Guard, LockError, Locks};
 use crate::claim::Slots;
 use crate::data::{AcquireError, TryAcquireError, locked, sleep, whole_seconds};
-use crate::store::StoreError;
+use crate::store::{Store, create_lock};
 use sluice_api::claim::MAX_HOLDER_LENGTH;
+use sluice_api::status::LockMode;
 
 /// Retry interval while the same holder is waiting for the lock in another process.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -91,8 +92,10 @@ impl Locks {
         hold: Option<Duration>,
     ) -> Result<Slots, AcquireError> {
         // Do not bind the claim to the pod: the lock must expire if this process exits.
-        let request = self.client.request().no_pod();
-        let mut request = request.lock(&key_holder.lock).id(&key_holder.id);
+        let mut request = self.client.request().no_pod().id(&key_holder.id);
+        // The key is final, so `Request::lock` must not parse it again.
+        let lock = (key_holder.lock.clone(), LockMode::Exclusive);
+        request.draft.locks.push(lock);
         request = request.holder(
             key_holder
                 .holder
@@ -126,14 +129,13 @@ impl Locks {
             return Ok(false);
         };
         let (lock, template) = (key_holder.lock.clone(), template.clone());
-        let created = self
-            .call_store(|store| async move { store.create_lock(&lock, &template).await })
-            .await;
-        match created {
-            Ok(()) | Err(StoreError::Exists(_)) => Ok(true),
-            Err(StoreError::Forbidden(why)) => Err(key_holder.failed(AcquireError::Forbidden(why))),
-            Err(error) => Err(key_holder.failed(AcquireError::Unavailable(error.to_string()))),
-        }
+        let create = |store: Arc<dyn Store>| async move {
+            create_lock(store.as_ref(), &lock, &template).await
+        };
+        let created = self.client.engine().call_store(create).await;
+        let created = created.unwrap_or(Err(AcquireError::Closed));
+        created.map_err(|error| key_holder.failed(error))?;
+        Ok(true)
     }
 
     /// Spawns a task that drops the guard when the lock is lost or its hold timeout expires. The

@@ -52,6 +52,15 @@ pub enum LockError {
         /// The cause of the failure.
         detail: String,
     },
+    /// The release was sent, but the controller has not freed the lock in time.
+    #[error(
+        "failed to release lock {key}: it is still held, and is freed when a controller processes the release; \
+         run `sluice check` for details"
+    )]
+    StillHeld {
+        /// The key of the lock.
+        key: String,
+    },
     /// The call was made on a client's I/O thread and would have deadlocked.
     #[error(transparent)]
     WouldDeadlock(#[from] WouldDeadlock),

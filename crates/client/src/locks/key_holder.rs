@@ -1,13 +1,7 @@
 //! Maps a key and a holder to a lock and a unique claim name.
 
-use sha2::{Digest as _, Sha256};
-
 use super::LockError;
-use crate::data::AcquireError;
-use sluice_api::key::QualifiedKey;
-
-/// Prefix of the locks that represent strings that are not valid lock keys.
-const HASHED: &str = "sha256:";
+use crate::data::{AcquireError, hash, lock_of};
 
 /// A key and a holder, with the lock and claim name derived from them.
 pub(super) struct KeyHolder<'a> {
@@ -50,24 +44,10 @@ impl<'a> KeyHolder<'a> {
     }
 }
 
-/// Returns the lock key for an arbitrary string.
-pub(super) fn lock_of(key: &str) -> String {
-    let is_lock = QualifiedKey::parse(key).is_ok_and(|parsed| {
-        parsed.key.check_lock().is_ok() && !parsed.key.as_str().starts_with(HASHED)
-    });
-    if is_lock {
-        key.to_owned()
-    } else {
-        format!("{HASHED}{}", hash(key))
-    }
-}
-
-fn hash(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text.as_bytes()))
-}
-
 #[cfg(test)]
 mod tests {
+    use sluice_api::key::QualifiedKey;
+
     use super::*;
 
     #[test]
@@ -88,7 +68,7 @@ mod tests {
         for lock in &locks {
             let key = QualifiedKey::parse(lock).unwrap();
             key.key.check_lock().unwrap();
-            assert!(lock.starts_with(HASHED) && lock != "sha256:00");
+            assert!(lock.starts_with("sha256:") && lock != "sha256:00");
         }
         locks.sort();
         locks.dedup();

@@ -21,7 +21,7 @@ use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::claim::Slots;
 use crate::client::Client;
-use crate::data::locked;
+use crate::data::{locked, with_idle_default};
 use crate::store::{ClaimVersion, Store, StoreError};
 use sluice_api::claim::ClaimPhase;
 use sluice_api::lock::LockSpec;
@@ -29,10 +29,6 @@ use sluice_api::lock::LockSpec;
 pub use error::LockError;
 use error::unknown;
 use key_holder::KeyHolder;
-
-/// Default idle time, in seconds, after which a lock created on demand is deleted. The template can
-/// override it.
-const IDLE_SECONDS: i32 = 3_600;
 
 /// An interface for locks identified by a key and a holder name, modelled on Prefect's lock
 /// managers.
@@ -85,7 +81,8 @@ pub trait LockManager: fmt::Debug + Send + Sync {
     /// # Errors
     ///
     /// Returns [`LockError::NotHolder`] and changes nothing if `holder` does not hold the lock, for
-    /// example because its hold timeout has expired.
+    /// example because its hold timeout has expired. Returns [`LockError::StillHeld`] if the lock is
+    /// not free after ten seconds.
     async fn release(&self, key: &str, holder: &str) -> Result<(), LockError>;
 
     /// Returns whether the lock is held. A lock that does not exist is not held.
@@ -154,9 +151,8 @@ impl Locks {
     ///
     /// The controller deletes such a lock after it has been unused for the template's
     /// `idle_seconds`, which defaults to one hour.
-    pub fn create_missing(mut self, mut template: LockSpec) -> Self {
-        template.idle_seconds.get_or_insert(IDLE_SECONDS);
-        self.template = Some(template);
+    pub fn create_missing(mut self, template: LockSpec) -> Self {
+        self.template = Some(with_idle_default(template));
         self
     }
 

@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use super::error::unknown;
-use super::key_holder::{KeyHolder, lock_of};
+use super::key_holder::KeyHolder;
 use super::{LockError, Locks};
-use crate::data::{Found, HeldBy, Loss, Wanted};
+use crate::data::{Found, HeldBy, Loss, Wanted, lock_of};
 use crate::store::{StoreError, explain};
 
 /// How long a release waits for the lock's status to reflect it.
@@ -84,15 +84,18 @@ impl Locks {
         tokens: Vec<i64>,
     ) -> Result<(), LockError> {
         let deadline = Instant::now() + RELEASE_VISIBLE_TIMEOUT;
-        while Instant::now() < deadline {
+        loop {
             match self.read_lock(key_holder.key).await {
                 Ok(found) if found.tokens.iter().any(|token| tokens.contains(token)) => {}
                 // Without permission to read the lock, the acknowledged release has to suffice.
                 Ok(_) | Err(_) => return Ok(()),
             }
+            if Instant::now() >= deadline {
+                let key = key_holder.key.to_owned();
+                return Err(LockError::StillHeld { key });
+            }
             self.back_off().await;
         }
-        Ok(())
     }
 
     /// Reads the state of a lock. A lock that does not exist is free.

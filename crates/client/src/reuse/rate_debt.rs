@@ -36,7 +36,7 @@ pub(crate) struct KnownLimit {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Spend {
     Recorded,
-    /// Recorded, but the client has never requested this limit, so the name may be misspelt.
+    /// Recorded, but the client has never been granted slots of this limit, so the name may be misspelt.
     NewLimit,
     /// Not recorded, because too many limits have debts.
     TooManyLimits,
@@ -60,7 +60,9 @@ struct Account {
 impl RateDebt {
     /// Records that a call used this many slots more than were taken for it, or fewer if negative.
     pub(crate) fn spend(&mut self, limit: &str, slots: i64, now: Stamp) -> Spend {
-        let is_new = !self.0.contains_key(limit);
+        // A request that was denied also opens an account.
+        let is_unused = |it: &Account| slots > 0 && it.last_named == 0 && it.debt == 0;
+        let is_new = self.0.get(limit).is_none_or(is_unused);
         let Some(account) = self.open(limit, now) else {
             return Spend::TooManyLimits;
         };

@@ -149,6 +149,14 @@ fn no_slot_is_used_without_being_granted_or_owed() {
 }
 
 #[test]
+fn a_limit_whose_request_was_denied_is_checked_once() {
+    let mut debt = RateDebt::default();
+    debt.take("warehouse", 1, NOW);
+    assert_eq!(debt.spend("warehouse", 5, NOW), Spend::NewLimit);
+    assert_eq!(debt.spend("warehouse", 5, NOW), Spend::Recorded);
+}
+
+#[test]
 fn too_many_limits_are_refused_and_settled_ones_make_room() {
     let mut debt = RateDebt::default();
     for limit in 0..LIMITS_MAX {

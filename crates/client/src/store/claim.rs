@@ -23,7 +23,7 @@ pub struct ClaimVersion {
 
 impl ClaimVersion {
     /// Returns the preconditions for a write to this claim in its current session.
-    pub(crate) fn at(&self) -> ClaimAt {
+    pub fn at(&self) -> ClaimAt {
         ClaimAt {
             name: self.name.clone(),
             uid: self.uid.clone(),
@@ -32,7 +32,7 @@ impl ClaimVersion {
     }
 
     /// Returns whether the claim is in a final phase, or is being released or deleted.
-    pub(crate) fn is_ending(&self) -> bool {
+    pub fn is_ending(&self) -> bool {
         self.spec.release || self.deleting || self.status.phase.is_final()
     }
 }

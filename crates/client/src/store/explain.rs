@@ -5,7 +5,10 @@
 //! is used instead (see `crates/core/src/messages`). The result is informational only. Also tested
 //! by `tests/sdk_shared/acquiring.rs`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use jiff::Timestamp;
 
 use super::{NameStatus, Store, StoreError};
 use crate::data::{Found, HeldBy, LimitStatus, Obstacles, Wanted};
@@ -37,6 +40,31 @@ struct StatusMessage {
     ahead: Option<u32>,
 }
 
+/// The state of the requested limits and locks.
+#[derive(Default)]
+struct State {
+    limits: Vec<LimitStatus>,
+    /// The state of each limit's slot names, in the same order.
+    names: Vec<NameStatus>,
+    /// The end time of each listed hold, by the name of its claim.
+    hold_ends: BTreeMap<String, Timestamp>,
+}
+
+impl State {
+    /// Returns the limits with the end time of each hold appended to its description.
+    fn displayed(&self) -> Vec<LimitStatus> {
+        let mut limits = self.limits.clone();
+        let found = limits.iter_mut().filter_map(|it| it.found.as_mut());
+        for held_by in found.flat_map(|it| &mut it.holders) {
+            if let Some(end) = held_by.claim.as_ref().and_then(|it| self.hold_ends.get(it)) {
+                let description = format!("{} until {end:.0}", held_by.holder);
+                description.trim_start().clone_into(&mut held_by.holder);
+            }
+        }
+        limits
+    }
+}
+
 /// Explains why a request is still not granted after `waited`, as a message and as values. `claim`
 /// is the name of its claim, if it has one.
 pub(crate) async fn explain(
@@ -45,9 +73,9 @@ pub(crate) async fn explain(
     waited: Duration,
     claim: Option<&str>,
 ) -> (String, Obstacles) {
-    let ((limits, names), reported) = read_state(store, wanted, claim).await;
-    let text = detail(waited, &limits, &names, reported.as_ref());
-    let ahead = reported.and_then(|reported| reported.ahead);
+    let (state, reported) = read_state(store, wanted, claim).await;
+    let text = detail(waited, &state.displayed(), &state.names, reported.as_ref());
+    let (limits, ahead) = (state.limits, reported.and_then(|reported| reported.ahead));
     (text, Obstacles { limits, ahead })
 }
 
@@ -58,9 +86,10 @@ pub(crate) async fn brief(
     waited: Duration,
     claim: Option<&str>,
 ) -> String {
-    let ((mut limits, names), status) = read_state(store, wanted, claim).await;
+    let (state, status) = read_state(store, wanted, claim).await;
+    let mut limits = state.displayed();
     abbreviate(&mut limits);
-    detail(waited, &limits, &names, status.as_ref())
+    detail(waited, &limits, &state.names, status.as_ref())
 }
 
 /// Shows each holder that has a description by that description alone. Claim names are long and
@@ -79,8 +108,8 @@ async fn read_state(
     store: &dyn Store,
     wanted: &[Wanted],
     claim: Option<&str>,
-) -> ((Vec<LimitStatus>, Vec<NameStatus>), Option<StatusMessage>) {
-    let limits = statuses_with_names(store, wanted);
+) -> (State, Option<StatusMessage>) {
+    let limits = read_limits(store, wanted);
     let reads = futures::future::join(limits, status_message(store, claim));
     let read = tokio::time::timeout(READ_TIMEOUT, reads).await;
     read.unwrap_or_default()
@@ -131,14 +160,11 @@ pub(crate) async fn check_responds(
 
 /// Reads the state of these limits and locks, and the descriptions of their first few holders.
 pub(crate) async fn statuses(store: &dyn Store, wanted: &[Wanted]) -> Vec<LimitStatus> {
-    statuses_with_names(store, wanted).await.0
+    read_limits(store, wanted).await.limits
 }
 
-/// Like [`statuses`], but also returns the state of each limit's slot names, in the same order.
-async fn statuses_with_names(
-    store: &dyn Store,
-    wanted: &[Wanted],
-) -> (Vec<LimitStatus>, Vec<NameStatus>) {
+/// Like [`statuses`], but also returns the state of slot names and the end times of holds.
+async fn read_limits(store: &dyn Store, wanted: &[Wanted]) -> State {
     let read = store.limit_statuses_with_names(wanted).await;
     let (mut statuses, names): (Vec<LimitStatus>, _) = read.into_iter().unzip();
     let found = statuses
@@ -146,23 +172,29 @@ async fn statuses_with_names(
         .filter_map(|status| status.found.as_mut());
     let lookups = found.flat_map(|found| found.holders.iter_mut().take(HOLDERS_LISTED_MAX));
     let lookups = lookups.map(|held_by| load_description(store, held_by));
-    futures::future::join_all(lookups).await;
-    (statuses, names)
+    let hold_ends = futures::future::join_all(lookups).await;
+    State {
+        limits: statuses,
+        names,
+        hold_ends: hold_ends.into_iter().flatten().collect(),
+    }
 }
 
-/// Fills in a holder's description from its claim, if the claim is readable.
-pub(crate) async fn load_description(store: &dyn Store, held_by: &mut HeldBy) {
-    let Some(name) = held_by
+/// Fills in a holder's description from its claim, if the claim is readable. If it is a hold,
+/// returns the claim's name and end time.
+pub(crate) async fn load_description(
+    store: &dyn Store,
+    held_by: &mut HeldBy,
+) -> Option<(String, Timestamp)> {
+    let name = held_by
         .claim
-        .as_deref()
-        .filter(|_| held_by.holder.is_empty())
-    else {
-        return;
-    };
+        .clone()
+        .filter(|_| held_by.holder.is_empty())?;
     // If the claim is unreadable, the message still includes its name.
-    if let Ok(Some(claim)) = store.get(name).await {
-        held_by.holder = claim.spec.holder;
-    }
+    let claim = store.get(&name).await.ok()??;
+    let end = claim.spec.hold_until();
+    held_by.holder = claim.spec.holder;
+    Some((name, end?))
 }
 
 /// Formats the explanation for a request that has waited for `waited`.
@@ -382,6 +414,28 @@ mod tests {
         assert_eq!(
             detail(SOON, &statuses, None),
             "limit api: 3 of 3 slots are held by claim a, release 1.4 (beta), pod p1"
+        );
+    }
+
+    #[test]
+    fn a_hold_is_listed_with_its_end_time() {
+        let hold = HeldBy {
+            who: "claim hold-1".to_owned(),
+            claim: Some("hold-1".to_owned()),
+            holder: "demo".to_owned(),
+        };
+        let state = State {
+            limits: vec![limit(Found {
+                held: 1,
+                holders: vec![hold],
+                ..Found::default()
+            })],
+            names: Vec::new(),
+            hold_ends: [("hold-1".to_owned(), Timestamp::UNIX_EPOCH)].into(),
+        };
+        assert_eq!(
+            detail(SOON, &state.displayed(), None),
+            "limit api: held by claim hold-1 (demo until 1970-01-01T00:00:00Z)"
         );
     }
 

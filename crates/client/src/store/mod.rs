@@ -8,10 +8,12 @@
 //! |---|---|
 //! | `claim` | the claim types for creates, reads, writes and watches |
 //! | `in_process` | the synchronous extension for in-process stores |
+//! | `create_lock` | creation of locks on demand |
 //! | `explain` | why a request is not granted, as a message and as values |
 //! | `name_status` | how slot names restrict a limit's grants |
 
 mod claim;
+mod create_lock;
 pub(crate) mod explain;
 pub mod in_process;
 mod name_status;
@@ -28,6 +30,7 @@ use sluice_api::lock::LockSpec;
 pub use crate::data::{Found, HeldBy, LimitStatus, Wanted};
 // The previous path of the module.
 pub use claim::{ClaimAt, ClaimVersion, NewClaim, Swap, Watched};
+pub(crate) use create_lock::create_lock;
 #[doc(hidden)]
 pub use in_process as at_once;
 pub(crate) use in_process::{AtOnce, Direct, DirectId, Holder, Pace, Take};

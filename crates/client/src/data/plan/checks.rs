@@ -5,23 +5,58 @@ use std::sync::Once;
 use std::time::Duration;
 
 use sluice_api::key::{BadKey, Key, MAX_NAME_LENGTH, quoted};
+use sluice_api::names;
+use sluice_api::request::Problem;
 
-use crate::data::AcquireError;
+use crate::data::{AcquireError, keys};
 
 /// Suggests a valid key for a name such as `db_writes`.
 fn suggestion(text: &str) -> String {
-    let (namespace, key) = text
-        .rsplit_once('/')
-        .map_or((String::new(), text), |(it, key)| (format!("{it}/"), key));
+    let (name, slots) = text.split_at(text.find('=').unwrap_or(text.len()));
+    let (namespace, key) = name.split_at(name.rfind('/').map_or(0, |at| at + 1));
     match Key::like(key) {
-        Some(like) if like.as_str() != key => format!("; use {namespace}{like}"),
+        Some(like) if like.as_str() != key => {
+            let (namespace, slots) = (namespace.escape_debug(), slots.escape_debug());
+            format!("; use {namespace}{like}{slots}")
+        }
         _ => String::new(),
     }
 }
 
-pub(super) fn bad_key(what: &str, text: &str, why: &BadKey) -> AcquireError {
+/// Returns the error for an invalid limit.
+pub(super) fn bad_limit(text: &str, slots: u32, why: &BadKey) -> AcquireError {
+    match keys::parse(names::SLOTS, text) {
+        Ok(_) if text.contains('=') => invalid(format!(
+            "limit {} contradicts the requested {slots} slots; give the number only once",
+            quoted(text)
+        )),
+        Err(Problem::Key { problem, .. }) => bad_key("limit", text, &problem),
+        Ok(_) | Err(Problem::Empty { .. }) => bad_key("limit", text, why),
+        Err(problem) => invalid(format!("limit {}: {problem}", quoted(text))),
+    }
+}
+
+/// Returns the error for an invalid lock.
+pub(super) fn bad_lock(text: &str, why: &BadKey) -> AcquireError {
+    match keys::parse(names::LOCKS, text) {
+        Err(Problem::Key {
+            problem: BadKey::Namespace { namespace },
+            ..
+        }) => invalid(format!(
+            "lock {}: {namespace} is not a valid namespace; for a lock with any name, create it on demand",
+            quoted(text)
+        )),
+        Err(Problem::Key { problem, .. }) => bad_key("lock", text, &problem),
+        Ok(_) | Err(Problem::Empty { .. }) => bad_key("lock", text, why),
+        Err(problem) => invalid(format!("lock {}: {problem}", quoted(text))),
+    }
+}
+
+fn bad_key(what: &str, text: &str, why: &BadKey) -> AcquireError {
     let suggestion = match why {
-        BadKey::Character { .. } | BadKey::Punctuation { .. } => suggestion(text),
+        BadKey::Character { .. } | BadKey::Punctuation { .. } if !text.contains(',') => {
+            suggestion(text)
+        }
         _ => String::new(),
     };
     invalid(format!("{what} {}: {why}{suggestion}", quoted(text)))

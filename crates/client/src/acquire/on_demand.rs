@@ -1,0 +1,84 @@
+//! Acquires locks that are created on demand.
+//!
+//! The claim comes first, so an existing lock costs no extra request and no extra permission.
+
+use std::sync::Arc;
+
+use sluice_api::claim::ClaimIfMissing;
+use sluice_api::key::quoted;
+
+use super::wait_for_existing;
+use crate::claim::Slots;
+use crate::data::{AcquireError, OnDemandLock};
+use crate::request::Request;
+use crate::store::Store;
+
+/// How often the locks are created for one acquisition. The controller can delete an idle lock
+/// between the check that it exists and the claim.
+const CREATIONS_MAX: usize = 2;
+
+/// Acquires, and creates the request's on-demand locks if the claim is denied as missing.
+pub(super) async fn wait(mut request: Request) -> Result<Slots, AcquireError> {
+    if request.draft.if_missing != ClaimIfMissing::Deny {
+        return Err(AcquireError::Invalid(
+            "a request that creates locks cannot also ignore or wait for missing ones; remove one of the two options"
+                .to_owned(),
+        ));
+    }
+    let locks = std::mem::take(&mut request.on_demand);
+    for lock in &locks {
+        request.draft.locks.push((lock.key()?, lock.mode));
+    }
+    let acquired = acquire(request, &locks).await;
+    acquired.map_err(|error| with_names(error, &locks))
+}
+
+async fn acquire(mut request: Request, locks: &[OnDemandLock]) -> Result<Slots, AcquireError> {
+    let engine = Arc::clone(request.client.engine());
+    let (started, timeout) = (engine.now(), request.draft.timeout);
+    let mut result = wait_for_existing(request.clone()).await;
+    for _ in 0..CREATIONS_MAX {
+        if !matches!(result, Err(AcquireError::Missing { .. })) {
+            break;
+        }
+        let created = engine.call_store(|store| create(store, locks.to_vec()));
+        created.await.unwrap_or(Err(AcquireError::Closed))?;
+        let spent = engine.now().at_most_since(started);
+        // A claim with an id can only be resumed with the same timeout.
+        if request.draft.id.is_none() {
+            request.draft.timeout = timeout.map(|it| it.saturating_sub(spent));
+        }
+        result = wait_for_existing(request.clone()).await;
+        if let Err(AcquireError::Timeout { waited, .. }) = &mut result {
+            *waited += spent;
+        }
+    }
+    result
+}
+
+async fn create(store: Arc<dyn Store>, locks: Vec<OnDemandLock>) -> Result<(), AcquireError> {
+    for lock in locks {
+        let created = tokio::time::timeout(store.request_timeout(), lock.create(store.as_ref()));
+        created.await.map_err(|_| {
+            let name = quoted(&lock.name);
+            AcquireError::Unavailable(format!("timed out creating lock {name}"))
+        })??;
+    }
+    Ok(())
+}
+
+/// Replaces the hashes in a timeout's message with the names that the caller used.
+fn with_names(mut error: AcquireError, locks: &[OnDemandLock]) -> AcquireError {
+    if let AcquireError::Timeout {
+        request, detail, ..
+    } = &mut error
+    {
+        for lock in locks {
+            if let Some(key) = lock.key().ok().filter(|key| *key != lock.name) {
+                *request = request.replace(&key, &quoted(&lock.name));
+                *detail = detail.replace(&key, &quoted(&lock.name));
+            }
+        }
+    }
+    error
+}

@@ -1,0 +1,25 @@
+//! The name of this host.
+
+/// Returns the kernel's host name. Most shells do not export `HOSTNAME`.
+pub(crate) fn host_name() -> Option<String> {
+    #[cfg(unix)]
+    let name = Some(
+        rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned(),
+    );
+    #[cfg(not(unix))]
+    let name = std::env::var("COMPUTERNAME").ok();
+    name.filter(|it| !it.is_empty())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    #[test]
+    fn the_host_name_is_that_of_uname() {
+        let uname = std::process::Command::new("uname").arg("-n").output();
+        let expected = String::from_utf8(uname.unwrap().stdout).unwrap();
+        assert_eq!(super::host_name().as_deref(), Some(expected.trim()));
+    }
+}

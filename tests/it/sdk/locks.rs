@@ -1,0 +1,87 @@
+//! Tests of locks that need a cluster: cleanup, permissions and a missing controller.
+
+use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use kube::api::PostParams;
+use serde_json::{from_value, json};
+use sluice::api::{Lock, LockSpec};
+use sluice::client::{Client, Denial, LockError, LockManager as _, OnDemandLock};
+
+use super::stage::client;
+use crate::support::World;
+
+#[tokio::test]
+async fn a_lock_created_on_demand_is_deleted_after_its_holder_stops_renewing() {
+    let world = World::new("sdk-on-demand").await;
+    let client = client(&world).await;
+    let lock = OnDemandLock::new("feature/ABC_12").template(LockSpec {
+        idle_seconds: Some(3),
+        ..LockSpec::default()
+    });
+    let name = lock.key().unwrap().replace(':', "--");
+    let request = client.request().lock_on_demand(lock).own_claim();
+    // The controller cannot tell a detached claim from one whose process was killed.
+    request.clone().acquire().await.unwrap().detach().unwrap();
+    let locks = world.api::<Lock>();
+    let is_deleted = async || locks.get_opt(&name).await.unwrap().is_none();
+    assert!(!is_deleted().await);
+    world.within(60, "the lock to be deleted", is_deleted).await;
+    request.acquire().await.unwrap().release().await.unwrap();
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_claimer_that_cannot_create_a_lock_is_told_the_missing_permission() {
+    let world = World::new("sdk-no-create").await;
+    let metadata = json!({"name": "claimer"});
+    let role = json!({"metadata": metadata, "rules": [
+        {"apiGroups": ["sluice.dev"], "resources": ["slotclaims"], "verbs": ["*"]},
+    ]});
+    let binding = json!({
+        "metadata": metadata,
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "claimer"},
+        "subjects": [{"kind": "User", "name": "claimer"}],
+    });
+    let (role, binding) = (from_value(role).unwrap(), from_value(binding).unwrap());
+    let options = PostParams::default();
+    world.api::<Role>().create(&options, &role).await.unwrap();
+    let bindings = world.api::<RoleBinding>();
+    bindings.create(&options, &binding).await.unwrap();
+    world.space(0).lock("main").await;
+    let claimer = Client::builder().kube(world.plane().client_as("claimer", &[]).unwrap());
+    let claimer = claimer
+        .namespace(world.namespace())
+        .connect()
+        .await
+        .unwrap();
+    let acquire = async |branch: &str| claimer.request().lock_on_demand(branch).acquire().await;
+    let is_usable = async || acquire("main").await.is_ok();
+    world
+        .eventually("an existing lock to be acquired", is_usable)
+        .await;
+    let error = acquire("other").await.unwrap_err();
+    assert!(
+        matches!(error.denial(), Some(Denial::Permission { verb, resource, .. }) if verb == "create" && resource == "locks"),
+        "{error}"
+    );
+    let message = error.to_string();
+    assert!(
+        message.contains("permission to create locks.sluice.dev"),
+        "{message}"
+    );
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_release_that_no_controller_processes_is_an_error() {
+    let world = World::new("sdk-still-held").await;
+    world.space(0).lock("report").await;
+    let locks = client(&world).await.lock_manager();
+    assert_eq!(locks.acquire("report", "a", None, None).await, Ok(true));
+    world.kill_controllers();
+    let error = locks.release("report", "a").await.unwrap_err();
+    assert!(matches!(error, LockError::StillHeld { .. }), "{error}");
+    world.start_controller();
+    let is_free = async || locks.is_locked("report").await == Ok(false);
+    world.eventually("the lock to be freed", is_free).await;
+    world.finish().await;
+}
