@@ -115,6 +115,24 @@ async fn a_new_link_works_in_a_page_that_is_open() {
 }
 
 #[tokio::test]
+async fn the_page_works_in_a_browser_that_blocks_storage_and_the_clipboard() {
+    let world = World::with_limit("ui-storage", "gpu", 1).await;
+    let page = serve(&world);
+    let browser = Browser::open();
+    browser.preload(
+        "Object.defineProperty(window, 'localStorage', {get() { throw new Error('blocked') }});
+         navigator.clipboard.writeText = () => Promise.reject(new Error('blocked'));",
+    );
+    browser.go(&page.link);
+    shows(&world, &browser, ".quiet tbody", "gpu").await;
+    let click = "const button = document.querySelector('#same button'); button.click(); setTimeout(() => done(button.textContent))";
+    assert_eq!(browser.wait_for(click), "Clipboard is blocked");
+    browser.run("location.reload()");
+    shows(&world, &browser, "#live", "has not stored the token").await;
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn names_with_markup_stay_text() {
     let world = World::with_limit("ui-text", "gpu", 1).await;
     let markup = "<img src=x onerror=\"document.title='owned'\"><b>bold</b>";

@@ -76,6 +76,13 @@ impl Browser {
         self.command("url", &json!({"url": address}));
     }
 
+    /// Runs a script in every page that is loaded from now on, before the page's own scripts.
+    pub(crate) fn preload(&self, script: &str) {
+        let command =
+            json!({"cmd": "Page.addScriptToEvaluateOnNewDocument", "params": {"source": script}});
+        self.command("goog/cdp/execute", &command);
+    }
+
     /// What a script returns.
     pub(crate) fn run(&self, script: &str) -> Value {
         self.command("execute/sync", &json!({"script": script, "args": []}))

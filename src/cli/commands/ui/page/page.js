@@ -173,9 +173,17 @@ function all({ limits, trouble, waiting, since, more: rest }) {
     troubles(trouble), limitTable("With a queue", "busy", queued), idle(quiet, queued.length === 0), more(rest, "limits and locks")];
 }
 
+/** The user and the end time of a hold. */
+function hold({ user, until }) {
+  if (!until) return user && `Requested by ${user}`;
+  const end = new Date(until), now = new Date(still || Date.now() + late);
+  const time = end.toDateString() === now.toDateString() ? clock(end) : end.toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+  return `Held by ${user ?? "an unknown user"} ${end > now ? `until ${time}` : "and expiring"}`;
+}
+
 /** A pod or claim, or several neighbours with the same owner. */
 const who = it => h("th", { scope: "row" }, h("a", { href: link(it) }, it.owner ?? it.name), h("span.name", {}, it.count > 1 ? `${it.count} pods` : it.owner && it.name, it.note && ` ${it.note}`),
-  it.message && h("span.notable.name", {}, it.message));
+  hold(it) && h("span.name", {}, hold(it)), it.message && h("span.notable.name", {}, it.message));
 
 function past(it) {
   const [first, last] = [it.past[0], it.past.at(-1)];
@@ -226,7 +234,7 @@ function why(it) {
   const told = it.brief.length ? [h("p.lead", {}, it.brief.map(sentence)), it.advice && h("p", {}, prose(it.advice))] : h("p", {}, prose(it.message));
   return [it.name,
     h("p.crumb", {}, `${it.owner ?? it.kind} in ${it.namespace}`), h("h1", {}, it.name),
-    h("div.answer", {}, told, h("p.faint", {}, it.state === "Waiting" ? ["Has been waiting for ", age(it.since)] : it.how, "."), it.command && command(it.command)),
+    h("div.answer", {}, told, hold(it) && h("p", {}, hold(it), "."), h("p.faint", {}, it.state === "Waiting" ? ["Has been waiting for ", age(it.since)] : it.how, "."), it.command && command(it.command)),
     h("p", {}, h("button", { type: "button", "data-copy": answer }, "Copy explanation")),
     it.holders.length > 0 && holders("Current holders", it.holders),
     it.limits.length > 0 && table("Requested limits", "shares", ["Limit", ">Slots", "In use", ">Place"], it.limits.map(share))];
@@ -278,13 +286,16 @@ function say(text) {
 
 // ---- the server: one request for each open view, and a line in its answer for each change
 
-let token = localStorage.token;
+// A browser that blocks cookies throws on any use of storage. The token then lasts until the page is reloaded.
+let token;
+try { token = localStorage.token; } catch { /* the link has the token */ }
 
 /** Takes the token of a link that `sluice ui` has printed. A browser does not load the page anew for such a link, if it is open. */
 function enter() {
   const given = new URLSearchParams(location.hash.slice(1)).get("token");
   if (!given) return;
-  token = localStorage.token = given;
+  token = given;
+  try { localStorage.token = given; } catch { /* see above */ }
   history.replaceState(null, "", "#/");
 }
 
@@ -312,7 +323,7 @@ async function follow() {
     let lines;
     try {
       const answer = await Promise.race([fetch(`view${view}`, { headers: { authorization: `Bearer ${token}` }, signal }), silence()]);
-      if (answer.status === 401) return stop("This link has expired. Open the link printed by sluice ui");
+      if (answer.status === 401) return stop(`${token ? "This link has expired" : "This browser has not stored the token"}. Open the link printed by sluice ui`);
       if (answer.headers.get("content-type") !== "application/x-ndjson") return draw(nowhere());
       lines = answer.body.pipeThrough(new TextDecoderStream()).getReader();
       for (let text = "", read; !(read = await Promise.race([lines.read(), silence()])).done;) {
@@ -364,9 +375,11 @@ $("search").form.addEventListener("submit", event => {
 });
 document.addEventListener("click", async ({ target }) => {
   if (!target.dataset.copy) return;
-  await navigator.clipboard.writeText(target.dataset.copy);
   const said = target.textContent;
-  target.textContent = "Copied";
+  try {
+    await navigator.clipboard.writeText(target.dataset.copy);
+    target.textContent = "Copied";
+  } catch { target.textContent = "Clipboard is blocked"; }
   setTimeout(() => target.textContent = said, 1500);
 });
 document.addEventListener("keydown", event => {
