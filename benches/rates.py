@@ -8,6 +8,8 @@ has 1,000,000 tokens in any minute. Its provider is a server on 127.0.0.1 that t
 the calls of the trace as fast as they may, with the official client. With `--speed 2`, a minute lasts 30 seconds, and
 answers take half as long.
 
+`--example spent` reports the usage after each call. `--example upfront` takes the question and `max_tokens` before it.
+
 The output has the refusals for 1,000 calls and, in brackets, the time compared with an account that is always used up.
 """
 
@@ -25,7 +27,7 @@ from collections import deque
 from collections.abc import Iterable
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import openai
 
@@ -41,7 +43,7 @@ CALLS = 10_000
 MAX_TOKENS = 1_000
 """What a call allows its answer, and what a cautious provider counts for it."""
 GUESS = 700
-REFUSED = 5_000
+PENALTY = 3 * MAX_TOKENS
 FIRST_TOKEN, NEXT_TOKEN = 0.3, 0.01
 """Seconds until an answer begins, and for each of its tokens."""
 
@@ -159,8 +161,8 @@ class Program:
 
     def __init__(self, example: str, limits: str, port: int) -> None:
         self.example, self.tokens = example, f"{limits}-tokens"
-        self.guess = {f"{limits}-calls": 1, self.tokens: GUESS}
-        hooks = {"response": [self.refused]} if example == "spent" else {}
+        self.calls = f"{limits}-calls"
+        hooks = {"response": [self.refused]} if example in ("spent", "upfront") else {}
         self.model = openai.AsyncOpenAI(
             api_key="none",
             base_url=f"http://127.0.0.1:{port}/v1",
@@ -168,13 +170,21 @@ class Program:
             http_client=openai.DefaultAsyncHttpxClient(event_hooks=hooks),
         )
 
-    async def refused(self, response: object) -> None:
-        if getattr(response, "status_code", 0) == 429:
-            await sluice.arate_limit(self.tokens, REFUSED)
+    async def take(self, tokens: int) -> None:
+        """Takes tokens as the OpenAI example of `docs/rates.md` does."""
+        sluice.spent(self.tokens, tokens - 1)
+        await sluice.arate_limit([self.calls, self.tokens], priority=-1)
+
+    async def refused(self, response: Any) -> None:
+        if response.status_code == 429:
+            sluice.back_off(self.calls, float(response.headers["retry-after-ms"]) / 1000)
+            await self.take(PENALTY)
 
     async def ask(self, call: Call) -> None:
-        if self.example != "none":
-            await sluice.arate_limit(self.guess)
+        if self.example == "upfront":
+            await self.take(call.question + MAX_TOKENS)
+        elif self.example != "none":
+            await sluice.arate_limit({self.calls: 1, self.tokens: GUESS}, priority=-1)
         content = f"{call.question} {call.answer}"
         answer = await self.model.chat.completions.create(
             model="any", messages=[{"role": "user", "content": content}], max_tokens=MAX_TOKENS
@@ -254,7 +264,7 @@ def main() -> None:
     parser.add_argument("trace", type=Path)
     parser.add_argument("--speed", type=int, default=1, choices=(1, 2, 3, 4, 5, 6, 10))
     parser.add_argument("--calls", type=int, default=12_000, help="makes only so many calls of the trace")
-    parser.add_argument("--example", action="append", choices=("none", "guess", "spent"))
+    parser.add_argument("--example", action="append", choices=("none", "guess", "spent", "upfront"))
     parser.add_argument("--situation", action="append", type=int, choices=range(len(SITUATIONS)))
     given = parser.parse_args()
     calls = trace(given.trace, given.calls)

@@ -13,9 +13,10 @@ from ._aio import settled
 from ._limits import Limit, Spec, per_minute, spec
 from ._lock import Lock
 from ._lock_manager import Locks, forget_locks
-from ._options import Holding, Names, Options, Taking, Time, for_rate
+from ._options import Holding, Names, Options, Taking, Time, for_rate, whole
 from ._pools import World
 from ._sluice import Request, Slots, _warn
+from ._taken import TAKEN
 
 
 class Client(_sluice.Client):
@@ -51,13 +52,14 @@ class Client(_sluice.Client):
         """The lock manager, which identifies locks by key and holder."""
         return Locks(self)
 
-    def lock(self, key: str, *, shared: bool = False, **options: Unpack[Holding]) -> Lock:
-        """Returns a lock with the interface of `threading.Lock`."""
-        return Lock(self, key, shared, options)
+    def lock(self, key: str, *, shared: bool = False, create: bool = False, **options: Unpack[Holding]) -> Lock:
+        """See `sluice.lock`."""
+        return Lock(self, key, shared, options, create)
 
     def rate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
         """Takes slots from rate limits, waiting until they are available. Nothing is held afterwards."""
         _take(self, names, occupy, options).acquire()
+        return TAKEN
 
     async def arate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
         """Like `rate_limit()`, for asyncio."""
@@ -70,6 +72,10 @@ class Client(_sluice.Client):
     def spent(self, names: str | Iterable[str] | Mapping[str, int], n: int | None = None) -> None:
         """See `sluice.spent`."""
         self._spent(_spent(names, n))
+
+    def back_off(self, names: str | Iterable[str], time: Time) -> None:
+        """See `sluice.back_off`."""
+        self._back_off([names] if isinstance(names, str) else list(names), time)
 
     def worker(self, name: str | None = None) -> Worker:
         """Returns a handle for per-worker limits: `worker().concurrency("gpu")` acquires `gpu:worker-1`.
@@ -141,6 +147,7 @@ class Worker:
     def rate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
         """See `sluice.rate_limit`."""
         _take(self._client, names, occupy, options, self.name).acquire()
+        return TAKEN
 
     async def arate_limit(self, names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
         """See `sluice.arate_limit`."""
@@ -181,7 +188,7 @@ def _spent(names: str | Iterable[str] | Mapping[str, int], n: int | None) -> lis
     else:
         spent = dict.fromkeys([names] if isinstance(names, str) else names, n)
     for key, slots in spent.items():
-        if abs(slots) > SPENT_MAX:
+        if abs(whole(slots)) > SPENT_MAX:
             _warn(f"spent() counts at most {SPENT_MAX:,} slots of {key} per call; use a larger unit")
     return [(key, max(-SPENT_MAX, min(slots, SPENT_MAX))) for key, slots in spent.items()]
 
@@ -214,14 +221,18 @@ def use(client: Client) -> Client:
     return previous
 
 
-def lock(key: str, *, shared: bool = False, **options: Unpack[Holding]) -> Lock:
-    """Returns a lock with the interface of `threading.Lock`. It is freed if this process, its pod or its node dies."""
-    return Lock(None, key, shared, options)
+def lock(key: str, *, shared: bool = False, create: bool = False, **options: Unpack[Holding]) -> Lock:
+    """Returns a lock with the interface of `threading.Lock`. It is freed if this process, its pod or its node dies.
+
+    With `create=True`, the key is any string, such as a branch or a partition, and `/` is part of it. The lock is
+    created in the client's namespace if it is missing, and deleted after an hour without use.
+    """
+    return Lock(None, key, shared, options, create)
 
 
 def rate_limit(names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
     """Takes slots from rate limits, waiting until they are available. Nothing is held afterwards."""
-    client().rate_limit(names, occupy, **options)
+    return client().rate_limit(names, occupy, **options)
 
 
 async def arate_limit(names: Names, occupy: int = 1, **options: Unpack[Taking]) -> None:
@@ -239,6 +250,14 @@ def spent(names: str | Iterable[str] | Mapping[str, int], n: int | None = None) 
     This process's next request for that limit is adjusted by the difference. Returns immediately and sends nothing.
     """
     client()._spent(_spent(names, n))
+
+
+def back_off(names: str | Iterable[str], time: Time) -> None:
+    """Stops all clients from taking slots of rate limits for `time`, such as the seconds of a `Retry-After` header.
+
+    Requests that are already waiting can still be granted, unless their priority is below 0. Returns immediately.
+    """
+    client().back_off(names, time)
 
 
 def worker(name: str | None = None) -> Worker:

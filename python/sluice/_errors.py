@@ -5,7 +5,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from ._limits import Limit
+
+ADVICE = {
+    "timeout": "allow more time with timeout=, or try again later",
+    "retries": "raise max_retries=, or omit it to wait in the queue",
+    "not_free": "try again later, or wait for it",
+    "missing": 'create it, or run without it by passing if_missing="ignore"',
+    "missing_limit": "create it",
+    "missing_lock": 'create it with lock(KEY, create=True), or run without it by passing if_missing="ignore"',
+    "is_limit": "use concurrency(KEY)",
+    "is_lock": "use lock(KEY)",
+    "no_decay": "to hold slots instead, use concurrency()",
+    "worker": 'use worker(), or include a worker in the key, such as "gpu:worker-1"',
+    "pod": "to use a lease instead, omit pod=True",
+    "closed": "create a new client",
+}
+"""The fix for each cause that `python/src/errors.rs` distinguishes, in terms of this package's arguments."""
 
 
 class SluiceError(Exception):
@@ -27,8 +45,12 @@ class AcquireError(SluiceError):
         waited: float = 0.0,
         limits: tuple[Limit, ...] = (),
         ahead: int | None = None,
+        _advice: str | None = None,
     ) -> None:
-        super().__init__(message)
+        self.problem = message
+        """The message without the advice about this package's arguments."""
+        self._advice = _advice
+        super().__init__(self._reworded({}))
         self.request = request
         """A summary of the request, such as `gpu=2, lock deploy`."""
         self.keys = keys
@@ -39,6 +61,11 @@ class AcquireError(SluiceError):
         """The usage, holders and queue length of each requested limit and lock when the request failed."""
         self.ahead = ahead
         """The number of requests ahead in the queue. `None` until the controller reports it, after a few seconds."""
+
+    def _reworded(self, advice: Mapping[str, str]) -> str:
+        """Returns the message for an interface that replaces some of `ADVICE`. An empty string omits the advice."""
+        fix = self._advice and advice.get(self._advice, ADVICE[self._advice])
+        return f"{self.problem}; {fix}" if fix else self.problem
 
     @property
     def holders(self) -> tuple[str, ...]:

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import json
 import math
-import re
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any, NamedTuple, TypeAlias
 from uuid import NAMESPACE_URL, UUID, uuid5
 
-from ._sluice import _warn
+from ._sluice import _rate, _warn
 
-_UNITS = {"s": 1, "min": 60, "h": 3600, "d": 86400}
 _LONGEST_PERIOD = 86400
 """The largest `decay.perSeconds` that a limit can have."""
 
@@ -30,11 +28,8 @@ class Rate(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Rate:
-        """Parses a rate such as `5/s`, `300/min` or `10/15s`."""
-        found = re.fullmatch(r"(\d+)\s*/\s*(\d*)\s*(s|min|h|d)", text.strip())
-        if not found:
-            raise ValueError(f"invalid rate {text!r}: expected a value such as 5/s, 300/min or 10/15s")
-        return cls(int(found[1]), per=float(int(found[2] or 1) * _UNITS[found[3]]))
+        """Parses a rate as the CLI does, such as `5/s`, `100/minute`, `0.5/s` or `10/15s`."""
+        return cls(*_rate(text))
 
 
 class Grant(NamedTuple):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from . import _sluice
 from ._decorator import decorate
 from ._errors import AcquireTimeout, NotFree
-from ._options import Holding
+from ._options import Holding, Options
 from ._sluice import LockBase, Request, _warn
 
 if TYPE_CHECKING:
@@ -25,18 +25,24 @@ class Lock(LockBase):
     An acquisition lasts until `release()` or process exit, even if the application drops this object.
     """
 
-    def __init__(self, client: Client | None, key: str, shared: bool, options: Holding) -> None:
+    def __init__(self, client: Client | None, key: str, shared: bool, options: Holding, create: bool = False) -> None:
         self.key = key
         self._client = client
         self._shared = shared
         self._options = options
+        self._create = create is True
+        if create and not self._create:
+            _warn("create is ignored because a lock has no slots; to create the lock, pass create=True")
         self._request = self._build_request(options)
         if not key and key != "":
             _warn(f"lock({key!r}) locks nothing; pass the key of a lock")
 
     def _build_request(self, options: Holding) -> Request:
         build = self._client.concurrency if self._client else _sluice.concurrency
-        return build(None, shared=self.key, **options) if self._shared else build(None, lock=self.key, **options)
+        lock: Options = {"shared": self.key} if self._shared else {"lock": self.key}
+        if self._create:
+            lock["create_lock"] = True
+        return build(None, **lock, **options)  # type: ignore[misc]
 
     def _request_for(self, blocking: bool, timeout: float) -> Request:
         if not blocking:
@@ -74,15 +80,14 @@ class Lock(LockBase):
     def locked(self) -> bool:
         """Returns whether the lock is held anywhere in the cluster."""
         client = self._client or _sluice._current()
-        found = client._look([self.key], True).wait()[0]
-        return found is not None and found.held > 0
+        return any(found and found.held > 0 for found in client._look(self._request._locks, True).wait())
 
     def __call__(self, function: F) -> F:
         return cast(F, decorate(self, function))
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The unpickled copy does not hold the lock.
-        return Lock, (self._client, self.key, self._shared, self._options)
+        return Lock, (self._client, self.key, self._shared, self._options, self._create)
 
     def __repr__(self) -> str:
         return f"<sluice.Lock {self.key}>"

@@ -11,10 +11,10 @@ from ._limits import Spec
 from ._sluice import _warn
 
 Names: TypeAlias = str | Iterable[str] | Mapping[str, int] | None
-"""`"gpu"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`. `None` or an empty value requests nothing."""
+"""`"gpu"`, `"gpu=2"`, `["gpu", "db"]` or `{"gpu": 2, "db": 1}`. `None` or an empty value requests nothing."""
 
-Time: TypeAlias = float | timedelta
-"""Seconds, or a timedelta."""
+Time: TypeAlias = float | timedelta | str
+"""Seconds, a timedelta, or a string as in the CLI, such as `"1h30m"`."""
 
 
 class Common(TypedDict, total=False):
@@ -51,11 +51,16 @@ class Options(Holding, total=False):
     lock: str | Iterable[str]
     shared: str | Iterable[str]
     create: Spec | None
+    create_lock: bool
+
+
+_SYNONYMS = {"slots": "occupy", "weight": "occupy", "blocking": "wait", "lease_duration": "lease"}
+"""Options that other interfaces name differently."""
 
 
 def unknown(name: str, call: str = "concurrency", known: Iterable[str] = Options.__annotations__) -> str:
     """Returns the message for an unknown keyword, suggesting the closest match."""
-    near = difflib.get_close_matches(name, list(known), n=1)
+    near = difflib.get_close_matches(_SYNONYMS.get(name, name), [*known, "occupy"], n=1)
     hint = f". Did you mean '{near[0]}'?" if near else ""
     return f"{call}() got an unexpected keyword argument '{name}'{hint}"
 
@@ -64,6 +69,13 @@ def warn_if_unknown(name: str) -> None:
     """Warns about an unknown keyword whose value is `None`."""
     if name not in Options.__annotations__ and name != "_worker":
         _warn(unknown(name))
+
+
+def whole(slots: int) -> int:
+    """Returns a number of slots, and rejects a float, which is typical of an estimate."""
+    if isinstance(slots, float):
+        raise TypeError(f"invalid number of slots {slots}: expected an integer; round it up with math.ceil()")
+    return slots
 
 
 def for_rate(occupy: int, options: Taking) -> tuple[int, Common]:
@@ -85,4 +97,4 @@ def for_rate(occupy: int, options: Taking) -> tuple[int, Common]:
     slots = options.get("n", occupy)
     if occupy not in (1, slots):
         _warn("occupy is ignored because n also sets the number of slots; remove one of them")
-    return slots, cast(Common, common)
+    return whole(slots), cast(Common, common)

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::api::LockSpec;
 use sluice::api::key::QualifiedKey;
-use sluice::client::store::{Store as _, StoreError};
+use sluice::client::store::{Store as _, StoreError, Wanted};
 use sluice::client::{self, ClaimRef, Embedded, EmbeddedError, Limits};
 
 use crate::connection::{Connection, close, register};
@@ -108,6 +108,11 @@ fn forked(py: Python<'_>) -> PyErr {
     exception(py, "ClientClosed", message)
 }
 
+/// Validates the key of a limit whose operation reports no result.
+fn check_key(py: Python<'_>, key: &str) -> PyResult<()> {
+    QualifiedKey::check(key).map_err(|why| exception(py, "Denied", format!("limit {key:?}: {why}")))
+}
+
 #[pymethods]
 impl Client {
     #[new]
@@ -156,7 +161,7 @@ impl Client {
     /// Creates a request for slots and locks on this client. See `sluice.concurrency`.
     #[pyo3(
         signature = (names=None, occupy=1, **options),
-        text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, \
+        text_signature = "($self, names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
                       lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False)"
     )]
     fn concurrency(
@@ -172,17 +177,39 @@ impl Client {
     /// Records how many more slots were used than were taken from each rate limit. Never connects
     /// or blocks.
     fn _spent(&self, py: Python<'_>, spent: Vec<(String, i64)>) -> PyResult<()> {
-        for (key, _) in &spent {
-            let checked = QualifiedKey::check(key);
-            checked
-                .map_err(|message| exception(py, "Denied", format!("limit {key:?}: {message}")))?;
-        }
+        spent.iter().try_for_each(|(key, _)| check_key(py, key))?;
         logs::sync_level(py)?;
         let mut connection = locked(&self.connection);
         for (key, slots) in spent {
             connection.spent(key, slots);
         }
         Ok(())
+    }
+
+    /// Suspends these rate limits in the background.
+    fn _back_off(
+        &self,
+        py: Python<'_>,
+        keys: Vec<String>,
+        time: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        keys.iter().try_for_each(|key| check_key(py, key))?;
+        let time = time::limit("time", time)?.unwrap_or(time::LONGEST);
+        self.with(py, |client| client.back_off(keys, time))
+    }
+
+    /// Explains why a request for these limits is still waiting after `waited` seconds.
+    fn _why(&self, py: Python<'_>, mut keys: Vec<String>, waited: f64) -> PyResult<Pending> {
+        let client = self.with(py, Clone::clone)?;
+        let waited = time::bounded("waited", waited)?.unwrap_or(time::LONGEST);
+        // The SDK finds the request's claim by its sorted keys.
+        keys.sort();
+        let wanted = keys.into_iter().map(|key| Wanted { lock: false, key });
+        let wanted = wanted.collect();
+        let why = async move { client.brief_obstacles(wanted, waited).await };
+        Ok(pending(why, |py, why| {
+            Ok(why.into_pyobject(py)?.into_any().unbind())
+        }))
     }
 
     /// Creates or updates a limit of an embedded client. `most` caps the slots admitted in any
@@ -268,7 +295,7 @@ impl Client {
     /// Closes the client. The result is the names of the claims that are left to expire.
     fn _close(&self, within: &Bound<'_, PyAny>) -> PyResult<Pending> {
         // A deadline that has passed gives a negative timeout. `clamp` preserves NaN, which is rejected.
-        let within = time::seconds(within)?.clamp(0.0, f64::INFINITY);
+        let within = time::seconds("timeout", within)?.clamp(0.0, f64::INFINITY);
         let within = time::bounded("timeout", within)?.unwrap_or(time::LONGEST);
         self.was_closed.store(true, Ordering::Relaxed);
         let client = close(&self.connection);

@@ -4,14 +4,15 @@
 //! The classes are defined in Python because the stable ABI does not allow multiple inheritance
 //! from Rust.
 
-use pyo3::exceptions::PyValueError;
+use std::time::Duration;
+
+use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use sluice::client::{
-    AcquireError, ConnectError, Explanation, LockError, Loss, NameError, ReleaseError,
-    TryAcquireError,
+    AcquireError, Advice, ConnectError, Explanation, KubeconfigError, LockError, Loss, NameError,
+    ReleaseError, TryAcquireError,
 };
-use sluice::ledger::Reason;
 
 use crate::limit_status::to_py_limit;
 use crate::request_args::ErrorContext;
@@ -34,6 +35,14 @@ fn build_exception(
 /// Creates a `ValueError` for an invalid argument.
 pub(crate) fn invalid(why: impl ToString) -> PyErr {
     PyValueError::new_err(why.to_string())
+}
+
+/// Adds the name of the option to a `TypeError` from converting its value.
+pub(crate) fn of_option(py: Python<'_>, name: &str, error: PyErr) -> PyErr {
+    match error.is_instance_of::<PyTypeError>(py) {
+        true => PyTypeError::new_err(format!("invalid {name}: {}", error.value(py))),
+        false => error,
+    }
 }
 
 /// Converts an acquisition error for which no request details are available.
@@ -65,7 +74,7 @@ pub(crate) fn not_granted(
         },
         _ => ("AcquireError", "", None),
     };
-    let message = describe(&error, &context);
+    let (problem, advice) = (problem(&error, &context), advice(&error, &context));
     let build = || -> PyResult<PyErr> {
         let obstacles = explanation.map(Explanation::obstacles).unwrap_or_default();
         let limits = obstacles.limits.into_iter().filter(|it| it.found.is_some());
@@ -78,60 +87,49 @@ pub(crate) fn not_granted(
         attributes.set_item("waited", waited.unwrap_or_default().as_secs_f64())?;
         attributes.set_item("limits", PyTuple::new(py, limits)?)?;
         attributes.set_item("ahead", obstacles.ahead)?;
-        build_exception(py, class, message, Some(&attributes))
+        attributes.set_item("_advice", advice)?;
+        build_exception(py, class, problem, Some(&attributes))
     };
     build().unwrap_or_else(|error| error)
 }
 
-/// Formats an acquisition error, with advice for Python callers.
-fn describe(error: &TryAcquireError, context: &ErrorContext) -> String {
+/// Formats an acquisition error without advice.
+fn problem(error: &TryAcquireError, context: &ErrorContext) -> String {
     match error {
-        TryAcquireError::Full { .. } => format!("{error}; try again later, or wait for it"),
-        TryAcquireError::Acquire(error) => match error {
-            AcquireError::Timeout {
-                request, detail, ..
-            } if context.zero_timeout => {
-                format!("{request} is not free: {detail}{}", advice(error))
-            }
-            AcquireError::Missing { .. } => replace_pod_advice(error.to_string()),
-            _ => format!("{error}{}", advice(error)),
-        },
+        TryAcquireError::Acquire(AcquireError::Timeout {
+            request, detail, ..
+        }) if context.timeout == Some(Duration::ZERO) => {
+            let (request, detail) = (request.clone(), detail.clone());
+            TryAcquireError::Full { request, detail }.to_string()
+        }
+        TryAcquireError::Acquire(error) => error.problem(),
         _ => error.to_string(),
     }
 }
 
-/// Returns the advice to append to an error's message, which may be empty.
-fn advice(error: &AcquireError) -> &'static str {
-    match error {
-        AcquireError::Timeout { .. } => "; allow more time with timeout=, or try again later",
-        AcquireError::Forbidden(_) if error.is_unauthenticated() => {
-            "; the credentials are invalid or have expired: log in again"
-        }
-        AcquireError::Forbidden(_) => "; this user needs the sluice-claimer role in that namespace",
-        AcquireError::Closed => "; create a new client",
-        AcquireError::Denied { reason, .. } => match Reason::parse(reason) {
-            Reason::NoDecay => "; to hold slots, use concurrency()",
-            Reason::WorkerUnknown => {
-                "; use worker(), or include a worker in the key, such as \"gpu:worker-1\""
-            }
-            _ => "",
-        },
-        _ => "",
-    }
-}
-
-/// Replaces the controller's advice for a missing limit, which uses pod annotation syntax, with
-/// its Python equivalent.
-///
-/// This is for display only. A message without that advice, such as one that suggests a similar
-/// name or reports a missing namespace, is returned unchanged.
-fn replace_pod_advice(message: String) -> String {
-    match message.split_once("; create it") {
-        Some((cause, _)) => {
-            format!("{cause}; create it, or run without it by passing if_missing=\"ignore\"")
-        }
-        None => message,
-    }
+/// Returns the key of the fix in `sluice._errors.ADVICE`, if one is known.
+fn advice(error: &TryAcquireError, context: &ErrorContext) -> Option<&'static str> {
+    let TryAcquireError::Acquire(error) = error else {
+        return Some("not_free");
+    };
+    let has_time_left = match error {
+        AcquireError::Timeout { waited, .. } => context.timeout.is_none_or(|it| *waited < it),
+        _ => false,
+    };
+    Some(match error.advice()? {
+        Advice::WaitLonger if context.has_retries && has_time_left => "retries",
+        Advice::WaitLonger => "timeout",
+        Advice::CreateOrIgnore if context.creates_locks => "missing_limit",
+        Advice::CreateOrIgnore if context.is_lock => "missing_lock",
+        Advice::CreateOrIgnore => "missing",
+        Advice::RequestAsLimit => "is_limit",
+        Advice::RequestAsLock => "is_lock",
+        Advice::HoldSlots => "no_decay",
+        Advice::NameWorker => "worker",
+        Advice::UnbindPod => "pod",
+        Advice::NewClient => "closed",
+        _ => return None,
+    })
 }
 
 /// Creates a `SlotsLost` exception.
@@ -161,8 +159,14 @@ pub(crate) fn not_released(py: Python<'_>, error: &ReleaseError) -> PyErr {
 
 /// Converts a connection error.
 pub(crate) fn not_connected(py: Python<'_>, error: &ConnectError) -> PyErr {
-    let hint = "without a cluster, use `with sluice.embedded({...}):`";
-    exception(py, "Unavailable", format!("{error}; {hint}"))
+    let hint = match error {
+        ConnectError::NoConfiguration(_)
+        | ConnectError::Kubeconfig(
+            KubeconfigError::Missing(_) | KubeconfigError::NoContext { .. },
+        ) => "; without a cluster, use `with sluice.embedded({...}):`",
+        _ => "",
+    };
+    exception(py, "Unavailable", format!("{error}{hint}"))
 }
 
 /// Converts a lock manager error.
@@ -177,6 +181,7 @@ pub(crate) fn lock_error(py: Python<'_>, error: LockError) -> PyErr {
             not_granted(py, error.into(), context, None)
         }
         LockError::NotHolder { .. } => exception(py, "LockNotHeld", error.to_string()),
+        LockError::StillHeld { .. } => exception(py, "ReleaseFailed", error.to_string()),
         error => exception(py, "Unavailable", error.to_string()),
     }
 }

@@ -62,6 +62,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use sluice::api::Rate;
+use sluice::api::key::{Key, quoted};
 
 /// Locks the mutex, ignoring poisoning.
 fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -90,14 +92,15 @@ fn with<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
 /// Use it in `with` or `async with`, as a decorator, or call `acquire()`. A request can be entered
 /// any number of times.
 ///
-/// names: `"gpu"`, `["gpu", "db"]` or `{"gpu": 2}`
+/// names: `"gpu"`, `"gpu=2"`, `["gpu", "db"]` or `{"gpu": 2}`
 /// occupy: number of slots of each limit
 /// lock, shared: locks to acquire together with the slots, exclusively or shared
-/// timeout: seconds or a timedelta to wait before `AcquireTimeout`; `math.inf` waits indefinitely
+/// timeout: seconds, a timedelta or "10m" to wait before `AcquireTimeout`; `math.inf` waits indefinitely
 /// wait: if False, try once and raise `NotFree` on failure
 /// max_retries: retry this many times with backoff instead of queueing
 /// if_missing: if a limit does not exist, raise an error ("deny"), "wait" for it or "ignore" it
 /// create: spec for missing limits: a number, a rate such as "5/s", or a ConcurrencyLimit `spec`
+/// create_lock: the locks have any name, such as a branch; create them, and delete them when idle
 /// lease: seconds until the slots of a killed process are freed
 /// max_hold: seconds after which the slots are revoked
 /// id: idempotency key; the same id acquires only once, even across restarts
@@ -107,7 +110,7 @@ fn with<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
 #[pyfunction]
 #[pyo3(
     signature = (names=None, occupy=1, **options),
-    text_signature = "(names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, \
+    text_signature = "(names=None, occupy=1, *, lock=(), shared=(), timeout=None, wait=True, max_retries=None, if_missing='deny', create=None, create_lock=False, \
                   lease=None, max_hold=None, id=None, holder=None, priority=None, only_latest=None, own_claim=False)"
 )]
 fn concurrency(
@@ -122,7 +125,16 @@ fn concurrency(
 /// Returns the valid key that is closest to `name`, such as `db-writes` for `DB_writes`.
 #[pyfunction]
 fn _key_like(name: &str) -> Option<String> {
-    sluice::api::key::Key::like(name).map(|key| key.to_string())
+    Key::like(name).map(|key| key.to_string())
+}
+
+/// Parses a rate such as `100/min` into slots and seconds.
+#[pyfunction]
+fn _rate(text: &str) -> PyResult<(u32, f64)> {
+    let rate = text.parse::<Rate>();
+    let rate =
+        rate.map_err(|why| errors::invalid(format!("invalid rate {}: {why}", quoted(text))))?;
+    Ok((rate.slots(), rate.period().as_secs_f64()))
 }
 
 /// The native extension module of `sluice`.
@@ -139,6 +151,7 @@ fn _sluice(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<locks::Locks>()?;
     module.add_function(wrap_pyfunction!(concurrency, module)?)?;
     module.add_function(wrap_pyfunction!(_key_like, module)?)?;
+    module.add_function(wrap_pyfunction!(_rate, module)?)?;
     module.add_function(wrap_pyfunction!(site::warn, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_use, module)?)?;
     module.add_function(wrap_pyfunction!(default_client::_current, module)?)?;

@@ -233,6 +233,13 @@ impl Request {
         }
     }
 
+    /// The keys of the requested locks.
+    #[getter(_locks)]
+    fn locks(&self) -> Vec<String> {
+        let locks = self.args.options().locks();
+        locks.into_iter().map(|(key, _)| key).collect()
+    }
+
     /// Waits until everything is granted. Retain the result until you call its `release()`.
     fn acquire(slf: &Bound<'_, Self>) -> PyResult<Option<Py<Slots>>> {
         let (py, slots) = (slf.py(), Self::wait(slf)?);

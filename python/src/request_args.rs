@@ -9,13 +9,13 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyMapping, PyString};
-use sluice::api::claim::ClaimIfMissing;
+use sluice::api::{ClaimIfMissing, LockMode};
 use sluice::client::{
-    self, AcquireError, Acquisition, Explanation, LimitTemplate, RateLimit, Request, Token,
-    TryAcquireError,
+    self, AcquireError, Acquisition, Explanation, LimitTemplate, OnDemandLock, RateLimit, Request,
+    Token, TryAcquireError, limit_entries, lock_entries,
 };
 
-use crate::errors::invalid;
+use crate::errors::{invalid, of_option};
 use crate::site::warn;
 use crate::spec::template;
 use crate::{time, with};
@@ -32,6 +32,8 @@ pub(crate) struct RequestArgs {
 pub(crate) struct RequestOptions {
     pub(crate) lock: Vec<String>,
     pub(crate) shared: Vec<String>,
+    /// Whether `lock` and `shared` are the names of locks that are created on demand.
+    create_lock: bool,
     timeout: Option<Duration>,
     /// Overrides the client's default timeout.
     waits_indefinitely: bool,
@@ -55,14 +57,22 @@ pub(crate) struct RequestOptions {
 pub(crate) struct ErrorContext {
     /// The requested limits and locks.
     pub(crate) keys: Vec<String>,
-    /// Whether the timeout is 0, which means a single attempt.
-    pub(crate) zero_timeout: bool,
+    pub(crate) timeout: Option<Duration>,
+    /// Whether the request polls instead of waiting in the queue.
+    pub(crate) has_retries: bool,
+    /// Whether it is the request of a `sluice.Lock`: one lock and no slots.
+    pub(crate) is_lock: bool,
+    pub(crate) creates_locks: bool,
 }
 
 /// Extracts a string or an iterable of strings.
 fn strings(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     match value.cast::<PyString>() {
         Ok(text) => Ok(vec![text.to_str()?.to_owned()]),
+        Err(_) if value.is_callable() && value.try_iter().is_err() => Err(PyTypeError::new_err(
+            "expected the key of a limit or lock, not a function; as a decorator, write \
+             @sluice.concurrency(\"KEY\") or @sluice.lock(\"KEY\")",
+        )),
         Err(_) => value
             .try_iter()?
             .map(|text| text?.extract::<String>())
@@ -74,27 +84,27 @@ fn count(slots: i64) -> PyResult<u32> {
     u32::try_from(slots).map_err(|_| invalid(format!("invalid number of slots: {slots}")))
 }
 
-/// Parses the limits argument: `"gpu"`, `["gpu", "db"]` or `{"gpu": 2}`.
+/// Parses the limits argument: `"gpu"`, `"gpu=2"`, `["gpu", "db"]` or `{"gpu": 2}`.
 fn wanted(names: &Bound<'_, PyAny>, occupy: u32) -> PyResult<Vec<(String, u32)>> {
     if let Ok(name) = names.cast::<PyString>() {
         let name = name.to_str()?;
         return Ok(match name {
             "" => Vec::new(),
-            name => vec![(name.to_owned(), occupy)],
+            name => limit_entries(name.to_owned(), occupy),
         });
-    }
-    if let Ok(names) = names.cast::<PyMapping>() {
-        let items = names.items()?;
-        let pairs = items.iter().map(|item| {
-            let (name, slots) = item.extract()?;
-            Ok((name, count(slots)?))
-        });
-        return pairs.collect();
     }
     let mut wanted: Vec<(String, u32)> = Vec::new();
-    for name in strings(names)? {
-        if !wanted.iter().any(|(known, _)| *known == name) {
-            wanted.push((name, occupy));
+    if let Ok(names) = names.cast::<PyMapping>() {
+        for item in names.items()? {
+            let (name, slots) = item.extract()?;
+            wanted.extend(limit_entries(name, count(slots)?));
+        }
+        return Ok(wanted);
+    }
+    let names = strings(names)?.into_iter();
+    for entry in names.flat_map(|name| limit_entries(name, occupy)) {
+        if !wanted.contains(&entry) {
+            wanted.push(entry);
         }
     }
     Ok(wanted)
@@ -109,31 +119,11 @@ impl RequestOptions {
                 warn_if_unknown(kwargs.py(), &name)?;
                 continue;
             }
-            match name.as_str() {
-                "lock" => options.lock = strings(&value)?,
-                "shared" => options.shared = strings(&value)?,
-                "timeout" => {
-                    options.timeout = time::limit("timeout", &value)?;
-                    options.waits_indefinitely = options.timeout.is_none();
-                }
-                "wait" => options.tries_once = !value.is_truthy()?,
-                "max_retries" => options.max_retries = Some(value.extract()?),
-                "lease" => options.lease = Some(time::lease(&value)?),
-                "max_hold" => options.max_hold = time::max_hold(&value)?,
-                "if_missing" => options.if_missing = Some(if_missing(&value)?),
-                "create" => options.create = Some(template(&value)?),
-                "id" => options.id = Some(value.extract()?),
-                "holder" => options.holder = Some(value.extract()?),
-                "priority" => options.priority = Some(value.extract()?),
-                "only_latest" => options.only_latest = Some(value.extract()?),
-                "own_claim" => options.own_claim = value.is_truthy()?,
-                "_worker" => options.worker = Some(value.extract()?),
-                "_takes" => options.takes = value.is_truthy()?,
-                _ => {
-                    let options = kwargs.py().import("sluice._options")?;
-                    let why: String = options.call_method1("unknown", (name,))?.extract()?;
-                    return Err(PyTypeError::new_err(why));
-                }
+            let is_known = options.set(&name, &value);
+            if !is_known.map_err(|error| of_option(kwargs.py(), &name, error))? {
+                let options = kwargs.py().import("sluice._options")?;
+                let why: String = options.call_method1("unknown", (name,))?.extract()?;
+                return Err(PyTypeError::new_err(why));
             }
         }
         // Per-worker slots exist only in a family.
@@ -141,6 +131,48 @@ impl RequestOptions {
             template.per_worker.get_or_insert_default();
         }
         Ok(options)
+    }
+
+    /// Sets an option. Returns false if there is none with this name.
+    fn set(&mut self, name: &str, value: &Bound<'_, PyAny>) -> PyResult<bool> {
+        match name {
+            "lock" => self.lock = strings(value)?,
+            "shared" => self.shared = strings(value)?,
+            "create_lock" => self.create_lock = value.extract()?,
+            "timeout" => {
+                self.timeout = time::limit("timeout", value)?;
+                self.waits_indefinitely = self.timeout.is_none();
+            }
+            "wait" => self.tries_once = !value.is_truthy()?,
+            "max_retries" => self.max_retries = Some(value.extract()?),
+            "lease" => self.lease = Some(time::lease(value)?),
+            "max_hold" => self.max_hold = time::max_hold(value)?,
+            "if_missing" => self.if_missing = Some(if_missing(value)?),
+            "create" => self.create = Some(template(value)?),
+            "id" => self.id = Some(value.extract()?),
+            "holder" => self.holder = Some(value.extract()?),
+            "priority" => self.priority = Some(value.extract()?),
+            "only_latest" => self.only_latest = Some(value.extract()?),
+            "own_claim" => self.own_claim = value.is_truthy()?,
+            "_worker" => self.worker = Some(value.extract()?),
+            "_takes" => self.takes = value.is_truthy()?,
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Returns the key and mode of each requested lock.
+    pub(crate) fn locks(&self) -> Vec<(String, LockMode)> {
+        let exclusive = self.lock.iter().map(|it| (it, LockMode::Exclusive));
+        let written = exclusive.chain(self.shared.iter().map(|it| (it, LockMode::Shared)));
+        let entries = |(text, mode): (&String, LockMode)| match self.create_lock {
+            true => {
+                let key = OnDemandLock::new(text).key();
+                vec![(key.unwrap_or_else(|_| text.clone()), mode)]
+            }
+            false => lock_entries(text.clone(), mode),
+        };
+        written.flat_map(entries).collect()
     }
 }
 
@@ -205,7 +237,11 @@ impl RequestArgs {
             ),
             (
                 options.create.is_some() && has_only_locks,
-                "create is ignored because it creates only limits; create the lock with `sluice create lock/NAME`",
+                "create is ignored because it creates only limits; to create the lock, pass create_lock=True",
+            ),
+            (
+                options.create_lock && !has_locks,
+                "create_lock is ignored because no lock is requested; pass lock=, or remove it",
             ),
             (
                 options.tries_once && has_timeout,
@@ -240,7 +276,8 @@ impl RequestArgs {
     /// locks can be held twice and do not count.
     pub(crate) fn slots_needed(&self, held: &Token) -> Option<u32> {
         if held.lock {
-            return self.options().lock.contains(&held.key).then_some(1);
+            let exclusive = (held.key.clone(), LockMode::Exclusive);
+            return self.options().locks().contains(&exclusive).then_some(1);
         }
         let mut slots = self.slots.iter();
         slots.find(|(key, _)| *key == held.key).map(|it| it.1)
@@ -248,12 +285,15 @@ impl RequestArgs {
 
     /// Returns the details to include in this request's exceptions.
     pub(crate) fn error_context(&self) -> ErrorContext {
-        let slots = self.slots.iter().map(|(key, _)| key);
+        let slots = self.slots.iter().map(|(key, _)| key.clone());
         let options = self.options();
-        let locks = options.lock.iter().chain(&options.shared);
+        let locks = options.locks().into_iter().map(|(key, _)| key);
         ErrorContext {
-            keys: slots.chain(locks).cloned().collect(),
-            zero_timeout: options.timeout == Some(Duration::ZERO),
+            keys: slots.chain(locks).collect(),
+            timeout: options.timeout,
+            has_retries: options.max_retries.is_some(),
+            is_lock: self.slots.is_empty() && options.lock.len() + options.shared.len() == 1,
+            creates_locks: options.create_lock,
         }
     }
 
@@ -275,10 +315,16 @@ impl RequestArgs {
             request = request.slots(key.as_str(), *slots);
         }
         for lock in &options.lock {
-            request = request.lock(lock.as_str());
+            request = match options.create_lock {
+                true => request.lock_on_demand(lock.as_str()),
+                false => request.lock(lock.as_str()),
+            };
         }
         for lock in &options.shared {
-            request = request.lock_shared(lock.as_str());
+            request = match options.create_lock {
+                true => request.lock_on_demand(OnDemandLock::new(lock).shared()),
+                false => request.lock_shared(lock.as_str()),
+            };
         }
         request = with(request, options.if_missing, Request::if_missing);
         request = with(request, options.timeout, Request::timeout);

@@ -1,9 +1,12 @@
-//! Parses durations from Python: seconds or a `timedelta`. Tested by `tests/test_options.py`.
+//! Parses durations from Python: seconds, a `timedelta`, or a string as in the CLI. Tested by `tests/test_options.py`.
 
 use std::time::Duration;
 
 use pyo3::prelude::*;
+use pyo3::types::PyString;
 use sluice::api::claim::MAX_CLAIM_SECONDS;
+use sluice::api::duration::parse_timeout;
+use sluice::api::key::quoted;
 
 use crate::errors::invalid;
 use crate::site::warn;
@@ -11,8 +14,13 @@ use crate::site::warn;
 /// The longest timeout or hold time that a claim can have: one year.
 pub(crate) const LONGEST: Duration = Duration::from_secs(MAX_CLAIM_SECONDS as u64);
 
-/// Converts a number or a `timedelta` to seconds.
-pub(crate) fn seconds(value: &Bound<'_, PyAny>) -> PyResult<f64> {
+/// Converts the option `name` to seconds: a number, a `timedelta` or a string such as `1h30m`.
+pub(crate) fn seconds(name: &str, value: &Bound<'_, PyAny>) -> PyResult<f64> {
+    if let Ok(text) = value.cast::<PyString>() {
+        let text = text.to_str()?;
+        let time = parse_timeout(text).map(|it| it.as_secs_f64());
+        return time.map_err(|why| invalid(format!("invalid {name} {}: {why}", quoted(text))));
+    }
     value.extract().or_else(|error| {
         let seconds = value.call_method0("total_seconds").map_err(|_| error)?;
         seconds.extract()
@@ -34,7 +42,7 @@ pub(crate) fn bounded(name: &str, seconds: f64) -> PyResult<Option<Duration>> {
 
 /// Parses an option for which a very long time means no limit.
 pub(crate) fn limit(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
-    bounded(name, seconds(value)?)
+    bounded(name, seconds(name, value)?)
 }
 
 /// Parses `max_hold`.

@@ -132,3 +132,19 @@ def test_a_condition_reacquires_despite_the_options_of_its_lock() -> None:
         # Another holder's lock does not count as ours.
         with sluice.lock("deploy"), pytest.raises(RuntimeError, match="un-acquired"):
             changed.notify()
+
+
+def test_a_lock_per_branch_takes_one_step(stage: Stage, client: sluice.Client) -> None:
+    stage.create({"runners": 2})
+    other = stage.client()
+    for branch in ("main", "feature/login", "feature/ABC_12"):
+        lock = sluice.lock(branch, create=True, timeout=SOON)
+        assert not lock.locked()
+        with lock as slots:
+            assert lock.locked()
+            assert slots.token(branch)
+            assert not other.lock(branch, create=True).acquire(blocking=False)
+            with pytest.raises(sluice.NotFree, match=branch):
+                other.concurrency("runners", lock=branch, create_lock=True, wait=False).acquire()
+            with other.lock(f"{branch}-2", create=True, wait=False):
+                pass

@@ -6,8 +6,11 @@ import asyncio
 import json
 import re
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -118,18 +121,19 @@ class Provider(BaseHTTPRequestHandler):
     """A mock API that rejects each first request, then responds in the formats of two providers."""
 
     protocol_version = "HTTP/1.1"
-    refused: set[str]
+    retry_after = 0.001
+    rejected_at: dict[str, float]
 
     def log_message(self, format: str, *args: Any) -> None:
         """Suppresses request logging."""
 
     def do_POST(self) -> None:
         asked = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        if self.path not in self.refused:
-            self.refused.add(self.path)
+        if self.path not in self.rejected_at:
+            self.rejected_at[self.path] = time.monotonic()
             return self.answer(429, "application/json", json.dumps({"error": {"message": "later"}}))
         if self.path.endswith("/messages"):
-            usage: dict[str, Any] = {"input_tokens": 800, "output_tokens": 100}
+            usage: dict[str, Any] = {"input_tokens": 800, "cache_creation_input_tokens": 4000, "output_tokens": 300}
             message = {"id": "1", "type": "message", "role": "assistant", "model": "any", "content": [], "usage": usage}
             return self.answer(200, "application/json", json.dumps(message))
         usage = {"prompt_tokens": 1800, "completion_tokens": 43, "total_tokens": 1843}
@@ -144,7 +148,7 @@ class Provider(BaseHTTPRequestHandler):
 
     def answer(self, status: int, kind: str, text: str) -> None:
         self.send_response(status)
-        self.send_header("retry-after-ms", "1")
+        self.send_header("retry-after", str(self.retry_after))
         self.send_header("content-type", kind)
         self.send_header("content-length", str(len(text)))
         self.end_headers()
@@ -152,43 +156,130 @@ class Provider(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def programs(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[dict[str, Any]]]:
-    """The globals defined by each documentation example, run against a local mock provider."""
-    server = ThreadingHTTPServer(("127.0.0.1", 0), type("Fresh", (Provider,), {"refused": set()}))
+def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Provider]]:
+    """A local mock provider, which the official clients use by default."""
+
+    class Fresh(Provider):
+        pass
+
+    Fresh.rejected_at = {}
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Fresh)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     here = f"http://127.0.0.1:{server.server_port}"
-    for provider, address in (("OPENAI", f"{here}/v1"), ("ANTHROPIC", here)):
-        monkeypatch.setenv(f"{provider}_BASE_URL", address)
-        monkeypatch.setenv(f"{provider}_API_KEY", "none")
-    names = []
-    for program in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL):
-        if "def ask" in program:
-            names.append({"MODEL": "any"})
-            exec(program, names[-1])
-    yield names
+    for name, address in (("OPENAI", f"{here}/v1"), ("ANTHROPIC", here)):
+        monkeypatch.setenv(f"{name}_BASE_URL", address)
+        monkeypatch.setenv(f"{name}_API_KEY", "none")
+    yield Fresh
     server.shutdown()
     server.server_close()
 
 
-def test_the_programs_of_the_page(programs: list[dict[str, Any]]) -> None:
-    for_openai, for_anthropic = programs
-    messages = [{"role": "user", "content": "Why?"}]
-    kinds = ("llm-calls", "llm-tokens", "llm-input", "llm-output")
+def program(marker: str) -> dict[str, Any]:
+    """Runs the example of the page that contains `marker`, and returns its globals."""
+    [text] = [it for it in re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL) if marker in it]
+    names: dict[str, Any] = {"MODEL": "any"}
+    with sluice.client():  # restores the default client
+        exec(text, names)
+    return names
+
+
+def ask(example: dict[str, Any], prompt: str) -> None:
+    """Makes one call with an example's `ask`, and closes its client."""
+    messages = [{"role": "user", "content": prompt}]
 
     async def main() -> None:
-        await for_openai["ask"](messages)
-        await sluice.arate_limit("llm-tokens")
-        model = for_openai["model"].chat.completions
-        stream = await model.create(model="any", messages=messages, stream=True, stream_options={"include_usage": True})
-        used = [piece.usage and piece.usage.total_tokens for piece in [piece async for piece in stream]]
-        assert used == [None, 1843]
-        await for_openai["model"].close()
+        async with example["model"]:
+            await example["ask"](messages)
 
-    with sluice.embedded({kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}) as client:
-        asyncio.run(main())
-        for_anthropic["ask"](messages)
-        for_anthropic["model"].close()
-        sluice.rate_limit({"llm-input": 1, "llm-output": 101})
-        back = {kind: limit.coming_back for kind in kinds if (limit := client.look(kind))}
-    # The estimate plus the remaining usage, the penalty for a rejection, and one for the settling request.
-    assert back == {"llm-calls": 1, "llm-tokens": 1843 + 5000 + 1, "llm-input": 801, "llm-output": 201}
+    if "openai" in example:
+        return asyncio.run(main())
+    with example["model"]:
+        example["ask"](messages)
+
+
+def test_the_page_creates_the_same_limits_with_and_without_a_cluster() -> None:
+    created = {}
+    for key, slots, text in re.findall(r"^sluice create (\S+) --slots (\d+) --decay (\S+)", PAGE.read_text(), re.M):
+        rate = sluice.Rate.parse(text)
+        created[key] = {"slots": int(slots), "decay": {"slots": rate.slots, "perSeconds": rate.per}}
+    assert created == program("def limits")["limits"](500, 30_000)
+    assert set(created) == set(re.findall(r"llm-[a-z]+", PAGE.read_text()))
+
+
+@pytest.mark.parametrize("tokens", [30_000, 1_000_000])
+@pytest.mark.parametrize("library", ["openai", "anthropic"])
+def test_all_workers_wait_for_retry_after(
+    stage: Stage, client: sluice.Client, provider: type[Provider], library: str, tokens: int
+) -> None:
+    provider.retry_after = 3
+    stage.create(program("def limits")["limits"](500, tokens))
+    other = stage.client()
+    with pytest.raises(sluice.Denied, match="ExceedsLimit"):
+        other.rate_limit("llm-tokens", tokens // 20 + 1)
+    with ThreadPoolExecutor() as threads:
+        # The prompt alone exceeds the burst of the small account.
+        call = threads.submit(ask, program(f"import {library}"), "word " * 1300)
+        deadline = time.monotonic() + SOON
+        while not (limit := other.look("llm-calls")) or limit.held != limit.slots:
+            assert time.monotonic() < deadline, "the back-off never started"
+            assert not call.done(), call.exception()
+            time.sleep(0.03)
+        other.rate_limit("llm-calls", timeout=SOON)
+        assert time.monotonic() >= min(provider.rejected_at.values()) + provider.retry_after
+        call.result(SOON)
+
+
+def test_back_offs_stop_queued_calls_and_overlap(stage: Stage, client: sluice.Client) -> None:
+    stage.create({"calls": {"slots": 4, "decay": {"slots": 10}}})
+    busy, granted, done = stage.client(), list[float](), threading.Event()
+
+    def work() -> None:
+        while not done.is_set():
+            busy.rate_limit("calls", priority=-1, timeout=SOON)
+            granted.append(time.monotonic())
+
+    def wait_for_grants(after: float) -> None:
+        while sum(at > after for at in granted) < 10:
+            assert time.monotonic() < after + SOON, "no more calls are granted"
+            time.sleep(0.03)
+
+    with ThreadPoolExecutor(25) as threads:
+        # The queue is longer than 2 s, so a back-off at its end would stop nothing.
+        workers = [threads.submit(work) for _ in range(25)]
+        try:
+            wait_for_grants(time.monotonic())
+            for _ in range(5):
+                sluice.back_off("calls", "3s")
+            wait_for_grants(time.monotonic() + 3)
+        finally:
+            done.set()
+        for worker in workers:
+            worker.result()
+    assert 1.5 < max(later - earlier for earlier, later in pairwise(sorted(granted))) < 9
+
+
+def test_the_examples_charge_what_the_providers_count(provider: type[Provider]) -> None:
+    kinds = ("llm-tokens", "llm-input", "llm-output")
+    limits = {"llm-calls": "1000/s", **{kind: {"slots": 100_000, "decay": NEVER} for kind in kinds}}
+    with sluice.embedded(limits) as client:  # type: ignore[arg-type]
+        # The first call is rejected once. For the second, the prompt is larger than the usage.
+        ask(program("import openai"), "Why?")
+        prompt = "word " * 2000
+        ask(program("import openai"), prompt)
+        ask(program("import anthropic"), "Why?")
+        sluice.rate_limit(kinds)
+        used = {kind: limit.coming_back for kind in kinds if (limit := client.look(kind))}
+    estimate = len(str([{"role": "user", "content": prompt}])) // 4
+    # Each sum has the usage, the penalty for the rejection, and one for the settling request.
+    assert used == {"llm-tokens": 1843 + estimate + 3000 + 1, "llm-input": 4800 + 500 + 1, "llm-output": 300 + 200 + 1}
+
+
+def test_the_last_chunk_of_a_stream_has_the_usage(provider: type[Provider]) -> None:
+    async def usage() -> list[int | None]:
+        async with program("import openai")["model"] as model:
+            options = {"stream": True, "stream_options": {"include_usage": True}}
+            stream = await model.chat.completions.create(model="any", messages=[], **options)
+            return [chunk.usage and chunk.usage.total_tokens async for chunk in stream]
+
+    with sluice.embedded(program("def limits")["limits"](500, 1_000_000)):
+        assert asyncio.run(usage()) == [None, 1843]
