@@ -3,7 +3,7 @@
 //! `chart/served.rs` covers a full release, and `policies/older.rs` a release whose webhook is
 //! down.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::World;
 use crate::support::tools::ended;
@@ -57,4 +57,38 @@ async fn without_a_release_each_line_says_what_is_missing() {
     assert_eq!(results[..5], first);
     let mut nowhere = world.sluice_command("check --context nowhere");
     assert_eq!(ended(&mut nowhere).0, Some(1));
+}
+
+#[tokio::test]
+async fn releases_are_checked_in_turn_unless_they_share_a_namespace() {
+    let plan = World::plan("cli-releases").controllers(0);
+    let world = plan.on_api_server().await.begin().await;
+    let install = async |name: &str, namespaces: &str| {
+        let labels = json!({"app.kubernetes.io/part-of": "sluice", "app.kubernetes.io/component": "controller", "app": name});
+        let args = [
+            "controller",
+            "--leader-elect=false",
+            "--namespaces",
+            namespaces,
+        ];
+        let container = json!({"name": "controller", "image": "sluice", "args": args});
+        let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [container]}});
+        let spec =
+            json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template});
+        let metadata = json!({"name": name, "labels": labels});
+        world
+            .apply_json(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}))
+            .await;
+    };
+    let output = || ended(&mut world.sluice_command("check")).1;
+    install("red", "a,b").await;
+    install("blue", "c").await;
+    let text = output();
+    assert!(!text.contains("both serve"), "{text}");
+    for served in ["only the namespaces a, b", "only the namespaces c"] {
+        assert!(text.contains(served), "{text}");
+    }
+    install("blue", "b,c").await;
+    let text = output();
+    assert!(text.contains("both serve namespace b"), "{text}");
 }

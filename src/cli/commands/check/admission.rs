@@ -84,7 +84,9 @@ fn evaluate_gates(
             ),
             install,
         ),
-        Err(Error::Api(status)) if status.message.contains("failed calling webhook") => {
+        Err(Error::Api(status))
+            if Rejection::of(&status.message) == Rejection::WebhookUnreachable =>
+        {
             let port =
                 port.map_or_else(|| "the webhook port".to_owned(), |it| format!("port {it}"));
             Finding::failed(
@@ -95,7 +97,7 @@ fn evaluate_gates(
                 ),
             )
         }
-        Err(Error::Api(status)) if is_missing_gate_denial(&status.message) => {
+        Err(Error::Api(status)) if Rejection::of(&status.message) == Rejection::MissingGate => {
             let found = "nothing adds the scheduling gate, so pods that do not set it themselves are denied";
             Finding::failed(check, found, install)
         }
@@ -111,7 +113,12 @@ fn evaluate_guards(response: Result<Pod, Error>) -> Finding {
             "malformed requests are not denied, and users with permission to edit pods can take slots",
             "install the chart with admission.guards=true",
         ),
-        Err(Error::Api(status)) if status.message.contains("ValidatingAdmissionPolicy") => {
+        Err(Error::Api(status))
+            if matches!(
+                Rejection::of(&status.message),
+                Rejection::MissingGate | Rejection::InvalidRequest
+            ) =>
+        {
             Finding::ok(check, "malformed requests are denied")
         }
         // The `admission` check already reports this error as a failure.
@@ -122,16 +129,36 @@ fn evaluate_guards(response: Result<Pod, Error>) -> Finding {
     }
 }
 
-/// Returns whether the chart's `<release>-request` policy denied the pod because it has no scheduling gate.
-///
-/// All validations of that policy have the same status code and reason. The one for the gate is the only one that names the
-/// field `schedulingGates`, in every version of the chart.
-fn is_missing_gate_denial(message: &str) -> bool {
-    let policy = message
-        .split_once("ValidatingAdmissionPolicy '")
-        .and_then(|(_, rest)| rest.split_once('\''));
-    policy
-        .is_some_and(|(name, rest)| name.ends_with("-request") && rest.contains("schedulingGates"))
+/// The reason why the API server rejected a pod.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Rejection {
+    /// The API server could not call Sluice's webhook.
+    WebhookUnreachable,
+    /// The chart's `<release>-request` policy denied the pod because it has no scheduling gate.
+    MissingGate,
+    /// That policy denied the pod for another reason.
+    InvalidRequest,
+    /// Anything else, including other policies and webhooks.
+    Other,
+}
+
+impl Rejection {
+    /// Classifies the API server's message, which is the only place where it names the policy or webhook.
+    ///
+    /// All validations of the policy have the same status code and reason. The one for the gate is the only one that names
+    /// the field `schedulingGates`, in every version of the chart.
+    fn of(message: &str) -> Self {
+        let quoted = |prefix: &str, quote: char| message.split_once(prefix)?.1.split_once(quote);
+        let webhook = quoted("failed calling webhook \"", '"');
+        if webhook.is_some_and(|(name, _)| name.ends_with(names::GROUP)) {
+            return Self::WebhookUnreachable;
+        }
+        match quoted("ValidatingAdmissionPolicy '", '\'').filter(|it| it.0.ends_with("-request")) {
+            Some((_, rest)) if rest.contains("schedulingGates") => Self::MissingGate,
+            Some(_) => Self::InvalidRequest,
+            None => Self::Other,
+        }
+    }
 }
 
 fn is_gated(pod: &Pod) -> bool {
@@ -172,6 +199,14 @@ mod tests {
             );
             assert!(finding.found.ends_with(cause), "{}", finding.found);
         }
+    }
+
+    #[test]
+    fn other_webhooks_and_policies_are_not_mistaken_for_those_of_the_chart() {
+        let mesh = forbidden("failed calling webhook \"inject.mesh.example\": timeout");
+        assert_eq!(evaluate_gates("default", "", Some(9443), mesh).remedy, None);
+        let site = evaluate_guards(denied("site-rules", "the label team is missing"));
+        assert_eq!(site.result, CheckStatus::Unknown);
     }
 
     fn pod(labels: &str) -> Result<Pod, Error> {

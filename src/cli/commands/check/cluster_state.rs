@@ -120,7 +120,13 @@ fn limits(limits: &[LimitObject]) -> Finding {
             "quarantined and not granting: {}",
             join_truncated(&quarantined)
         ),
-        "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine",
+        // `--end` has no effect on a quarantine that the controller imposed.
+        match limits.iter().any(|it| it.set_aside.is_some()) {
+            true => {
+                "run `sluice get KEY -n NAMESPACE` to see why, and `sluice quarantine KEY -n NAMESPACE --end` to end the quarantine"
+            }
+            false => "run `sluice get KEY -n NAMESPACE` to see why",
+        },
     )
 }
 
@@ -144,10 +150,11 @@ fn unguarded(limit: &LimitObject) -> Option<Finding> {
             "crds",
             "apply the CRDs that match the controller's version; `sluice crds` of that version prints them",
         ),
-        _ => (
+        "PoliciesMissing" => (
             "policies",
             "reinstall the policies: run `helm upgrade` with your values, or apply `install.yaml`",
         ),
+        _ => ("policies", "check the controller log"),
     };
     Some(Finding::failed(
         check,
@@ -216,8 +223,7 @@ fn gated_in_unserved(namespaces: &BTreeSet<String>) -> Finding {
 /// Reports pods that bypassed admission, separating those that a controller will count from those
 /// that it cannot.
 fn bypassed_admission(snapshot: &Snapshot, pods: &[RequestView]) -> Finding {
-    const CAUSE: &str =
-        "they were created while the admission policies were missing, or their gates were removed";
+    const CAUSE: &str = "they were annotated after their creation, they were created while the admission policies were missing, or their gates were removed";
     let (mut soon, mut never) = (Vec::new(), Vec::new());
     for pod in pods {
         let name = format!("{}/{}", pod.namespace, pod.name);
@@ -351,6 +357,18 @@ mod tests {
             "running without slots and cannot be counted as configured: other/b (NamespaceNotAllowed); will be counted within ten minutes: team/a"
         );
         assert!(!finding.remedy.unwrap().contains("ten minutes"));
+    }
+
+    #[test]
+    fn ending_a_quarantine_is_advised_only_if_an_operator_started_it() {
+        let mut limit = fixtures::limit("gpu", json!({"slots": 1}), &[]);
+        limit.data["status"]["conditions"] = json!([{"type": "Quarantined", "status": "True", "reason": "WritesRefused",
+            "message": "why", "lastTransitionTime": "2026-11-21T09:00:00Z"}]);
+        let remedy = |limit: &DynamicObject| limits(&[fixtures::read(limit)]).remedy.unwrap();
+        assert!(!remedy(&limit).contains("--end"));
+        let annotation = (names::QUARANTINE.to_owned(), "drill".to_owned());
+        limit.annotations_mut().extend([annotation]);
+        assert!(remedy(&limit).contains("--end"));
     }
 
     #[test]

@@ -27,11 +27,10 @@ pub(super) async fn awaiting_proof(context: &CheckContext, limits: &[LimitObject
             "release the holders above, then run the command again",
         ));
     }
-    if report.unread > 0 {
-        let pods = format::counted(report.unread, "pod");
-        let found = format!(
-            "failed to read {pods} holding slots under releasePolicy Confirmed; check your permission to get and list pods"
-        );
+    if let Some((count, failure)) = &report.unread {
+        let pods = format::counted(count, "pod");
+        let found =
+            format!("failed to read {pods} holding slots under releasePolicy Confirmed: {failure}");
         findings.push(Finding {
             result: CheckStatus::Unknown,
             ..Finding::ok(CHECK, found)
