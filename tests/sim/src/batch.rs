@@ -240,6 +240,18 @@ pub const COMMON_WITH_NAMES: [&str; 15] = [
     "names: several in one lease",
 ];
 
+/// Situations with holds that a hundred seeds have to reach.
+pub const COMMON_WITH_HOLDS: [&str; 8] = [
+    "hold: a waiter died",
+    "hold: an extension came after the expiry",
+    "hold: an extension came between the end and the expiry",
+    "hold: deleted",
+    "hold: expired",
+    "hold: extended",
+    "hold: granted a named slot",
+    "hold: released",
+];
+
 /// Further situations with named slots that a thousand seeds have to reach.
 const RARE_WITH_NAMES: [&str; 6] = [
     "names: a claim with a paused one was recalled",
@@ -255,7 +267,10 @@ impl Summary {
     pub fn unreached(&self) -> Vec<&'static str> {
         let missing = |what: &&&'static str| !self.counts.contains_key(**what);
         let with_names = COMMON_WITH_NAMES.iter().chain(&RARE_WITH_NAMES);
-        let all = MUST_BE_REACHED.iter().chain(with_names);
+        let all = MUST_BE_REACHED
+            .iter()
+            .chain(with_names)
+            .chain(&COMMON_WITH_HOLDS);
         all.filter(missing).copied().collect()
     }
 }

@@ -5,12 +5,13 @@
 //! instant. Killing a process drops the runtime, which cancels all of its tasks wherever they are
 //! suspended.
 
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures::future::{FutureExt, poll_fn};
-use sluice::controller::{Config, Election, run};
+use sluice::controller::{Config, Election, HistoryLine, run_with_history};
 use sluice::election::Timing;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -18,6 +19,9 @@ use tokio::task::JoinHandle;
 
 use crate::bugs::{Bug, FaultyTransport};
 use crate::transport::{Post, Wire};
+
+/// Capacity of the channel for history lines, which the world drains after every step.
+const HISTORY_LINES_MAX: usize = 1_024;
 
 /// Notices when a runtime would wait for something to happen.
 #[derive(Default)]
@@ -54,6 +58,8 @@ pub struct Process {
     task: JoinHandle<()>,
     /// What the process sends to the server.
     pub post: Post,
+    /// The history lines that the process logs.
+    pub history: Receiver<HistoryLine>,
     /// Its clock, in milliseconds since it started.
     clock_ms: u64,
 }
@@ -90,8 +96,9 @@ impl Process {
             also_ready: None,
         };
         let way = Wire(FaultyTransport::new(post.clone(), bug));
+        let (lines, history) = sync_channel(HISTORY_LINES_MAX);
         let task = runtime.spawn(async move {
-            let _ = run(config, way, told).await;
+            let _ = run_with_history(config, way, told, Some(lines)).await;
         });
         Self {
             runtime,
@@ -99,6 +106,7 @@ impl Process {
             stop,
             task,
             post,
+            history,
             clock_ms: 0,
         }
     }

@@ -17,6 +17,7 @@ mod slot_names;
 use claims::{
     a_claim_is_granted_revoked_and_deleted_as_it_was_seen,
     renewals_of_a_claim_only_rise_and_a_release_is_final,
+    the_end_of_a_hold_is_stored_and_changes_only_with_a_renewal,
 };
 use sites::helpers::{
     is_conflict, is_invalid, lease, limit, next, open_gate_of, patch, pod, put, raise_of, write,
@@ -64,6 +65,7 @@ contract! {
     the_lease_is_replaced_by_compare_and_swap;
     renewals_of_a_claim_only_rise_and_a_release_is_final;
     a_claim_is_granted_revoked_and_deleted_as_it_was_seen;
+    the_end_of_a_hold_is_stored_and_changes_only_with_a_renewal;
     named_spec_is_validated;
     named_status_needs_format_3_and_distinct_names;
     worker_limit_stores_and_validates_names;

@@ -4,4 +4,5 @@
 
 mod bugs;
 mod contract;
+mod history;
 mod seeds;

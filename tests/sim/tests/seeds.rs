@@ -1,7 +1,7 @@
 //! Runs a sample of seeds, and checks that the simulation is deterministic and reaches its coverage
 //! targets. `bugs.rs` checks that it detects bugs.
 
-use sluice_sim::batch::{Batch, COMMON_WITH_NAMES, run_many};
+use sluice_sim::batch::{Batch, COMMON_WITH_HOLDS, COMMON_WITH_NAMES, run_many};
 use sluice_sim::crash_points;
 use sluice_sim::run::run;
 use sluice_sim::world::plan::{EVENTS, Plan};
@@ -17,7 +17,7 @@ const REPEATED: u64 = 10;
 /// The fewest faults of a seed on average.
 const FAULTS: u64 = 20;
 
-fn number(name: &str, otherwise: u64) -> u64 {
+pub(crate) fn number(name: &str, otherwise: u64) -> u64 {
     std::env::var(name)
         .ok()
         .map_or(otherwise, |text| text.parse().unwrap())
@@ -41,7 +41,7 @@ fn no_seed_breaks_a_rule() {
     assert!(sum.events >= sum.seeds * EVENTS, "{sum}");
     assert!(sum.faults >= sum.seeds * FAULTS, "{sum}");
     if sum.seeds >= SEEDS {
-        for what in COMMON_WITH_NAMES {
+        for what in COMMON_WITH_NAMES.into_iter().chain(COMMON_WITH_HOLDS) {
             assert!(sum.counts.contains_key(what), "not reached: {what}\n{sum}");
         }
     }

@@ -10,7 +10,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use sluice::controller::transport::{Failure, Kind, Object, Watched};
 use sluice::election::LeaseNews;
-use sluice::ledger::{Guard, Name, StatusWrite};
+use sluice::ledger::{Guard, Micros, Name, StatusWrite};
 
 use super::Bug;
 use super::memory::{Memory, place_of};
@@ -82,7 +82,7 @@ impl<W: Way> FaultyTransport<W> {
     }
 }
 
-impl<W: Way> Way for FaultyTransport<W> {
+impl<W: Way + Clone> Way for FaultyTransport<W> {
     async fn ask(&self, mut call: Call) -> Answer {
         let Some(Bug { mutation: lie, .. }) = self.bug else {
             return self.way.ask(call).await;
@@ -98,6 +98,7 @@ impl<W: Way> Way for FaultyTransport<W> {
         }
         let mut answer = self.deliver(&call, lie.delivery).await;
         let mut memory = lock(&self.memory);
+        memory.server_time = Micros(self.way.server_micros());
         (lie.hears)(&call, &mut answer, &memory);
         if let Call::Status(write) = &call {
             memory.note_write(write);
@@ -114,9 +115,10 @@ impl<W: Way> Way for FaultyTransport<W> {
         let Some(Bug { mutation: lie, .. }) = self.bug else {
             return events;
         };
-        let memory = Arc::clone(&self.memory);
+        let (memory, way) = (Arc::clone(&self.memory), self.way.clone());
         let altered = events.map(move |mut event| {
             let mut memory = lock(&memory);
+            memory.server_time = Micros(way.server_micros());
             memory.watch(kind, scope.as_ref(), &event);
             if let Watched::Listed(object) | Watched::Seen(object) | Watched::Gone(object) =
                 &mut event

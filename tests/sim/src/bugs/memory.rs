@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sluice::controller::transport::{Address, Kind, Object, Watched};
 use sluice::ledger::{
-    HolderKind, LimitKey, LimitKind, LimitObject, Name, RequestView, SlotNames, StatusWrite, Uid,
+    HolderKind, LimitKey, LimitKind, LimitObject, Micros, Name, RequestView, SlotNames,
+    StatusWrite, Uid,
 };
 
 /// How a watch lost sight of an object.
@@ -20,6 +21,10 @@ pub(super) enum Lost {
 /// What the transport has carried.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
+    /// The controller's estimate of the server's clock.
+    pub(super) server_time: Micros,
+    /// That estimate when each object was first carried.
+    first_seen: BTreeMap<Uid, Micros>,
     /// The newest version of each limit, lock, pod and claim.
     objects: BTreeMap<Address, Object>,
     /// Where the objects are that a watch shows now.
@@ -116,6 +121,11 @@ impl Memory {
         self.first.get(at)
     }
 
+    /// Returns the server time at which this controller first observed an object.
+    pub(super) fn first_seen(&self, uid: &Uid) -> Option<Micros> {
+        self.first_seen.get(uid).copied()
+    }
+
     /// Whether this controller has written the status of this limit or lock.
     pub(super) fn has_written(&self, key: &LimitKey) -> bool {
         self.written.contains(key)
@@ -144,6 +154,9 @@ impl Memory {
             return;
         };
         self.first.entry(at.clone()).or_insert_with(|| uid.clone());
+        self.first_seen
+            .entry(uid.clone())
+            .or_insert(self.server_time);
         let known = self.objects.get(&at).and_then(identity);
         if known.is_none_or(|(_, known, _)| known < version) {
             self.objects.insert(at, object.clone());

@@ -3,20 +3,23 @@
 
 use sluice::controller::transport::Object;
 use sluice::ledger::{
-    Admits, Amount, Ask, ClaimPhase, Containers, Decay, LeaseTerms, Mode, Order, PodPhase,
+    Admits, Amount, Ask, ClaimPhase, Containers, Decay, LeaseTerms, Micros, Mode, Order, PodPhase,
     Progress, ReleasePolicy, Sharing, Span,
 };
 
 use super::Bug;
 use super::mutation::{IDENTITY, Mutation, claim, request, spec, status, untested, written};
+use crate::world::SECOND;
 
 /// Longer than any run lasts.
 const NEVER: Span = Span::seconds(1_000_000_000);
+const HOUR: Span = Span::seconds(3_600);
 /// What a kubelet says when all containers have ended.
 const PROVEN: Progress = Progress {
     phase: PodPhase::Terminal,
     containers: Containers::AllTerminated,
     by_pod_gc: false,
+    stall: None,
 };
 
 const fn sees(name: &'static str, shows: fn(&mut Object, &super::memory::Memory)) -> Bug {
@@ -145,6 +148,14 @@ pub(super) const BUGS: &[Bug] = &[
     sees("PriorityIgnored", |object, _| {
         request(object, |view| view.priority = 0);
     }),
+    // The order is the same, but a blocked request reserves only after `reserveAfterSeconds`.
+    sees("LowerPriorityOvertakes", |object, _| {
+        request(object, |view| {
+            if view.priority < 0 {
+                (view.priority, view.arrival) = (0, view.arrival.after(HOUR));
+            }
+        });
+    }),
     sees("OutdatedWaits", |object, _| {
         request(object, |view| {
             if let Ask::Wants(wants) = &mut view.ask {
@@ -247,6 +258,41 @@ pub(super) const BUGS: &[Bug] = &[
             ..IDENTITY
         },
     },
+    // Of holds.
+    sees("HoldCountsFromFirstSight", |object, memory| {
+        request(object, |view| {
+            let first_seen = memory.first_seen(&view.uid).unwrap_or_default();
+            let age = first_seen.since(view.arrival);
+            if let Some(claim) = &mut view.claim {
+                claim.until = claim.until.map(|until| until.after(age));
+            }
+        });
+    }),
+    // A lease of zero makes the controller revoke immediately.
+    sees("WrongDateSkipsGrace", |object, memory| {
+        claim(object, |claim| {
+            let is_long_past = |until| memory.server_time.since(until) > HOUR;
+            if let Some(terms) = &mut claim.terms
+                && claim.until.is_some_and(is_long_past)
+            {
+                terms.lease = Span(0);
+            }
+        });
+    }),
+    sees("HoldEndsEarly", |object, _| {
+        claim(object, |claim| {
+            claim.until = claim
+                .until
+                .map(|it| Micros(it.0.saturating_sub(2 * SECOND)));
+        });
+    }),
+    sees("DeletedHoldEndsAtOnce", |object, memory| {
+        if memory.has_lost(object) {
+            claim(object, |claim| {
+                claim.until = claim.until.and(Some(memory.server_time))
+            });
+        }
+    }),
     // Of the server's clock.
     Bug {
         name: "TokenIgnoresClock",

@@ -5,13 +5,15 @@
 //! containers, and the processes that consider their lease valid.
 
 #[path = "../../../../crates/core/tests/histories/limits.rs"]
-mod limits;
+pub(super) mod limits;
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use sluice::ledger::{LimitObject, Name, Uid};
-use sluice_checker::{Assumptions, HistoryChecker, Invariant, Kind, ObjectRef, Scope, Write};
+use sluice_checker::{
+    Assumptions, HistoryChecker, Invariant, Kind, LeaseInterval, ObjectRef, Scope, Write,
+};
 
 use self::limits::object_ref as limit_place;
 use super::Violation;
@@ -36,9 +38,18 @@ pub(super) struct Invariants {
 
 impl Default for Invariants {
     fn default() -> Self {
-        let assumptions = Assumptions::none()
+        Self::new(None)
+    }
+}
+
+impl Invariants {
+    pub(super) fn new(lag_max_ms: Option<i64>) -> Self {
+        let mut assumptions = Assumptions::none()
             .clocks_differ(CLOCKS_DIFFER_PERCENT)
             .exact_times();
+        if let Some(lag) = lag_max_ms {
+            assumptions = assumptions.lag_at_most(lag);
+        }
         Self {
             checker: HistoryChecker::new(&Scope::Everything, assumptions),
             revision: 0,
@@ -47,9 +58,19 @@ impl Default for Invariants {
             tokens_doubted_until: 0,
         }
     }
-}
 
-impl Invariants {
+    pub(super) fn clock_misread(&mut self, at: u64) {
+        self.checker.clock_misread(milliseconds(at));
+    }
+
+    pub(super) fn watch_gap(&mut self) {
+        self.checker.watch_gap(self.revision);
+    }
+
+    pub(super) fn lease_intervals(&self) -> Vec<LeaseInterval> {
+        self.checker.lease_intervals()
+    }
+
     pub(super) fn excuse(&mut self, uid: &Uid) {
         self.checker.excuse(uid.as_str());
     }
@@ -61,6 +82,8 @@ impl Invariants {
     /// Judges an entry of the log. What people write by hand is not judged, but what follows from it is.
     pub(super) fn entry(&mut self, server: &Server, entry: &Entry) -> Result<(), Violation> {
         let at_ms = milliseconds(entry.at);
+        let ahead_ms = limits::number(server.clock_ahead.div_ceil(1_000));
+        self.checker.set_clock_ahead(ahead_ms);
         self.show_nodes(server, at_ms);
         let (place, write) = match &entry.change {
             Change::Limit { key, now, .. } => {
@@ -209,6 +232,7 @@ fn rule(invariant: Invariant) -> &'static str {
         Invariant::Rate => "14: more than the rate",
         Invariant::Isolation => "15: a namespace that is not served",
         Invariant::Names => "16: a name that is not free, or differs between lease and record",
+        Invariant::Priority => "17: a lower priority overtakes",
         _ => "another invariant",
     }
 }

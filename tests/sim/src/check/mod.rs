@@ -8,6 +8,7 @@
 
 mod claims;
 mod evidence;
+pub mod history;
 mod invariants;
 mod limits;
 mod open_gates;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use sluice::api::names;
 use sluice::ledger::{Amount, LimitKey, LimitObject, Uid};
 
+pub use self::claims::Stability;
 use self::claims::{Life, Room};
 use self::invariants::Invariants;
 use crate::server::{Change, Entry, Seen, SeenClaim, Server, Writer};
@@ -87,6 +89,24 @@ pub struct Checker {
 }
 
 impl Checker {
+    /// Creates a checker. `lag_max_ms` bounds the staleness of the controllers' caches, if anything does.
+    pub fn new(lag_max_ms: Option<i64>) -> Self {
+        Self {
+            invariants: Invariants::new(lag_max_ms),
+            ..Self::default()
+        }
+    }
+
+    /// Records that a controller overestimates the server's clock at this moment of true time, in microseconds.
+    pub fn clock_misread(&mut self, at: u64) {
+        self.invariants.clock_misread(at);
+    }
+
+    /// Records that a controller's watch has skipped or reordered some of the writes so far.
+    pub fn watch_gap(&mut self) {
+        self.invariants.watch_gap();
+    }
+
     /// Stops judging a pod or claim whose state does not come from the controllers alone, for example because a person
     /// forged it.
     pub fn excuse(&mut self, uid: &Uid) {

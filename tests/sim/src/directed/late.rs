@@ -156,7 +156,7 @@ fn is_claim_grant(call: &Call) -> bool {
     status.is_some_and(|status| status["phase"] == "Granted")
 }
 
-fn is_revoke(call: &Call) -> bool {
+pub(super) fn is_revoke(call: &Call) -> bool {
     let phase = call.sets("/status/phase");
     phase.is_some_and(|phase| phase == "Revoked")
 }

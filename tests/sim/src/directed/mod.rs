@@ -8,6 +8,7 @@
 mod cache;
 mod claim;
 mod copy;
+mod holds;
 mod late;
 mod slot_names;
 
@@ -181,6 +182,43 @@ pub const ALL: &[(&str, Run)] = &[
         "an adoption retains its names if the limit gains names meanwhile",
         slot_names::names_added_during_adoption,
     ),
+    (
+        "a hold ends at its time, and its slot is granted again",
+        holds::ends,
+    ),
+    (
+        "a failover does not move the end of a hold",
+        holds::failover,
+    ),
+    (
+        "a hold that ended without a leader is revoked 15 s after the next one starts",
+        holds::ended_without_leader,
+    ),
+    ("a hold whose waiter died costs 15 s", holds::waiter_died),
+    (
+        "a hold that is extended at the last moment is not revoked",
+        holds::extended_late,
+    ),
+    (
+        "a hold survives a leader that starts with a wrong Date",
+        holds::wrong_date,
+    ),
+    (
+        "a deleted hold occupies its slot until its end, also after a failover",
+        holds::deleted,
+    ),
+    (
+        "a shortened linger that arrives after a failover takes effect",
+        holds::shortened_late,
+    ),
+    (
+        "a hold ends early if the server's clock jumps ahead, and the next token is higher",
+        holds::clock_jumps,
+    ),
+    (
+        "a blocked request is not overtaken by a lower priority",
+        high_among_low,
+    ),
 ];
 
 /// The longest time that a pod with a free slot may take to run, in seconds.
@@ -269,6 +307,25 @@ fn large_among_small(world: &mut World) -> Result<(), Violation> {
         }
     }
     wrong("large waited for four minutes while small ones passed".to_owned())
+}
+
+/// Pods of a low priority keep `net` full, and more are queued. The history checker reports any that overtakes `high`.
+fn high_among_low(world: &mut World) -> Result<(), Violation> {
+    wait(world, 5)?;
+    for number in 0..12 {
+        let mut low = pod(&format!("low-{number}"), "net");
+        low.priority = -10;
+        world.server.create_pod(low, false);
+    }
+    wait(world, 2)?;
+    let high = create(world, "high", "net=3");
+    for _ in 0..120 {
+        wait(world, 1)?;
+        if !world.server.is_gated(&high) {
+            return Ok(());
+        }
+    }
+    wrong("high waited for two minutes".to_owned())
 }
 
 /// Pods come past admission. The controller finds and labels them while the limits of a new cluster are being fenced.

@@ -87,6 +87,12 @@ impl Claim {
         self.is_granted() && self.spec.kind == ClaimKind::RateLimit && !is_part
     }
 
+    /// Returns the end of a hold on the server's clock.
+    pub fn until(&self) -> Option<Micros> {
+        let until = self.spec.hold_until()?.as_microsecond();
+        u64::try_from(until).ok().map(Micros)
+    }
+
     /// The claim with the request that it carries.
     pub fn seen(self) -> SeenClaim {
         let view = match serde_json::from_value(self.manifest()) {

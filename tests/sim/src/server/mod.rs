@@ -343,7 +343,7 @@ fn line(entry: &Entry) -> String {
                 })
                 .collect();
             format!(
-                "{at}: claim {} {} v{} {:?} {} attempt {} session {} seq {} release {} lease {:?}/{:?} wait {:?} hold {:?} {:?} slots {:?} locks {:?} grants {grants:?}",
+                "{at}: claim {} {} v{} {:?} {} attempt {} session {} seq {} until {:?} release {} lease {:?}/{:?} wait {:?} hold {:?} {:?} slots {:?} locks {:?} grants {grants:?}",
                 now.claim.name,
                 now.claim.uid,
                 now.claim.version,
@@ -352,6 +352,7 @@ fn line(entry: &Entry) -> String {
                 status.attempt,
                 spec.session,
                 spec.renew.seq,
+                spec.renew.until,
                 spec.release,
                 spec.lease_duration_seconds,
                 status.lease_duration_seconds,

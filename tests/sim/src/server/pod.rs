@@ -377,7 +377,7 @@ fn container_status(name: &str, container: Container) -> Value {
 }
 
 /// RFC 3339 in whole seconds; the simulation begins in the year 2026 and does not last days.
-pub(super) fn time_text(at: Micros) -> String {
+pub(crate) fn time_text(at: Micros) -> String {
     let seconds = at.0 / 1_000_000 - EPOCH_SECONDS;
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
     let day = 1 + hours / 24;

@@ -11,7 +11,7 @@ use crate::server::Writer;
 /// The most processes at the same time.
 const PROCESSES_MAX: usize = 14;
 /// The most claims at the same time.
-const CLAIMS_MAX: usize = 40;
+pub(super) const CLAIMS_MAX: usize = 40;
 
 /// What a process asks for: slots (limit, number, worker), and locks (name, exclusive or not).
 type Request = (
@@ -244,7 +244,9 @@ impl World {
     /// Starts a process that takes over an existing claim by its name. The former process of the claim may still run.
     pub(crate) fn adopt(&mut self) {
         let Some(uid) = self.some_claim() else { return };
-        let Some(seen) = self.server.claim(&uid).cloned() else {
+        // The renewals of a process would drop `until`, and leave a lease of 24 hours.
+        let seen = self.server.claim(&uid).cloned();
+        let Some(seen) = seen.filter(|it| !it.claim.spec.is_hold()) else {
             return;
         };
         if self.dice.one_in(2) {

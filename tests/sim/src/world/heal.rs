@@ -10,7 +10,7 @@ use sluice::api::names;
 use sluice::ledger::testing::server::entries;
 use sluice::ledger::{
     Admits, Amount, Ask, HolderKind, Lease, LimitKind, LimitObject, Mention, Name, ParsedRequest,
-    ReleasePolicy, Uid,
+    ReleasePolicy, Span, Uid,
 };
 
 use super::replica::Replica;
@@ -258,16 +258,22 @@ impl World {
     }
 
     /// In limits that ask for proof, an operator releases pods that ended without proof: they went while no controller
-    /// looked, or without their kubelet.
+    /// looked, or without their kubelet. After faults, the operator also releases holds whose deletion no controller
+    /// watched, because they would linger for a day.
     fn vouch_for_the_gone(&mut self) {
-        let asks_for_proof = |limit: &&LimitObject| {
+        let asks_for_proof = |limit: &LimitObject| {
             let policy = limit.spec.read().map(|spec| spec.release);
             policy == Some(ReleasePolicy::Confirmed)
         };
-        let limits = self.server.limits().filter(asks_for_proof);
-        let news = limits.filter_map(|limit| {
+        let lingers_long = |lease: &Lease| {
+            self.disturbed_at.is_some() && lease.linger > Some(Span::seconds(3_600))
+        };
+        let news = self.server.limits().filter_map(|limit| {
+            let needs_proof = |lease: &Lease| {
+                asks_for_proof(limit) && (lease.kind == HolderKind::Pod || lease.linger.is_none())
+            };
             let gone = entries(limit)
-                .filter(|lease| lease.kind == HolderKind::Pod || lease.linger.is_none())
+                .filter(|lease| needs_proof(lease) || lingers_long(lease))
                 .map(|lease| &lease.uid)
                 .filter(|uid| self.has_ended(uid) && !self.has_proof(uid) && !self.nodes.runs(uid));
             let gone: Vec<Uid> = gone.cloned().collect();

@@ -8,6 +8,7 @@
 //! | [`users`], [`nodes`] | other actors that modify the cluster |
 //! | [`slot_names`] | owners of named limits, and pruning by older CRDs |
 //! | [`claimants`], [`holders`], [`processes`] | claim-holding processes: their creation, requests and lease state |
+//! | [`holds`] | users of `sluice hold`, whose claims have no process |
 //! | [`copies`] | processes that share a name, a session or all state with another |
 //! | [`interruptions`] | process crashes, hangs and partitions |
 //! | [`nemesis`] | machine, clock and server disk faults |
@@ -22,6 +23,7 @@ mod claimants;
 mod copies;
 mod heal;
 mod holders;
+mod holds;
 mod interruptions;
 mod nemesis;
 mod network;
@@ -41,6 +43,7 @@ mod watches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sluice::controller::HistoryLine;
 use sluice::ledger::{LimitKey, Name, Uid};
 
 use self::network::{Travelling, Visitor};
@@ -81,6 +84,8 @@ enum What {
     News(usize, Box<(Arc<SeenClaim>, bool)>),
     /// The copy of a process that was saved at this time begins to run.
     Copy(Box<Holder>, u64),
+    /// The user of a hold acts.
+    Hold(Uid, holds::Step),
     /// People act.
     People,
     /// Kubelets and the scheduler act.
@@ -121,6 +126,8 @@ pub struct World {
     pub outcome: Outcome,
     /// Faults of machines and messages, a line each; kept only when asked for.
     pub tale: Option<Vec<String>>,
+    /// The history lines of all controllers, in the order in which they were logged.
+    pub history: Vec<HistoryLine>,
     dice: Dice,
     /// Dice for troubles alone, so that a seed without troubles runs as if there were none.
     luck: Dice,
@@ -150,6 +157,8 @@ pub struct World {
     away_until: u64,
     /// The message of the last controller that panicked. Debug builds panic when they find their own state to be wrong.
     panicked: Option<String>,
+    /// When the last fault was injected, or a controller's clocks were last wrong.
+    disturbed_at: Option<u64>,
     /// Faults have stopped.
     calm: bool,
     /// What has to happen to single writes, for the tests of all crash points.
@@ -181,6 +190,7 @@ impl World {
     pub fn new(plan: Plan) -> Self {
         let mut world = Self {
             server: Server::new(plan.setup),
+            checker: Checker::new(plan.lag_max_ms()),
             outcome: Outcome {
                 trace: 0xcbf2_9ce4_8422_2325,
                 ..Outcome::default()
@@ -225,6 +235,7 @@ impl World {
         };
         self.now = self.now.max(at);
         self.server.now = self.now;
+        let is_tick = matches!(next, What::Clock(..));
         self.happen(next);
         let panicked = self.panicked.take().map(|what| Violation {
             rule: "no controller panics",
@@ -249,6 +260,9 @@ impl World {
         for number in begun {
             self.passes_over(self.checker.works(truth, number))?;
         }
+        if is_tick {
+            self.passes_over(self.checker.holds_end(&self.server, self.stability()))?;
+        }
         Ok(())
     }
 
@@ -271,6 +285,7 @@ impl World {
             What::Holder(number) => self.tend_holder(number),
             What::News(number, news) => self.holder_sees(number, news),
             What::Copy(saved, at) => self.wake_copy(*saved, at),
+            What::Hold(uid, step) => self.hold_user_acts(&uid, step),
             What::People => self.users_act(),
             What::Nodes => self.nodes_act(),
             What::Nemesis => self.nemesis_acts(),
@@ -295,6 +310,7 @@ impl World {
     /// Counts a fault and writes it down.
     fn fault(&mut self, what: &'static str, story: impl FnOnce() -> String) {
         self.outcome.faults = self.outcome.faults.saturating_add(1);
+        self.disturbed_at = Some(self.now);
         self.reach(what);
         let at = self.now as f64 / 1e6;
         if let Some(tale) = &mut self.tale {

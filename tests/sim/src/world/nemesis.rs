@@ -86,10 +86,7 @@ impl World {
     fn strike_clock(&mut self, place: usize) {
         if self.dice.one_in(2) {
             let jump = self.dice.between(SECOND, 600 * SECOND);
-            self.server.clock_ahead = self.server.clock_ahead.saturating_add(jump);
-            self.checker
-                .doubt_tokens(self.now.saturating_add(TIME_AGREED));
-            self.fault("clock: the server's jumps ahead", || format!("{jump} us"));
+            self.jump_server_clock(jump);
             return;
         }
         let lasts = self.dice.between(SECOND, 300 * SECOND);
@@ -101,6 +98,14 @@ impl World {
         self.fault("clock: stands still in suspension", || {
             format!("controller {place} for {lasts} us")
         });
+    }
+
+    /// Moves the server's wall clock ahead by this many microseconds.
+    pub(crate) fn jump_server_clock(&mut self, jump: u64) {
+        self.server.clock_ahead = self.server.clock_ahead.saturating_add(jump);
+        self.checker
+            .doubt_tokens(self.now.saturating_add(TIME_AGREED));
+        self.fault("clock: the server's jumps ahead", || format!("{jump} us"));
     }
 
     /// The watches of a controller break, and begin anew with lists.

@@ -34,6 +34,10 @@ pub struct Plan {
     pub troubles: Vec<PersistentFault>,
     /// Whether limits have slot names, and users edit them.
     pub has_names: bool,
+    /// Whether users create holds.
+    pub has_holds: bool,
+    /// Whether users refrain from quarantines, rollbacks and edits of what only controllers should write.
+    pub is_orderly: bool,
     /// Violations of rules whose names contain one of these are ignored, to see what else is wrong.
     pub ignored: Vec<String>,
     /// The bug of the controllers, if they have one.
@@ -73,6 +77,9 @@ impl Plan {
             troubles: PersistentFault::of(seed),
             // A quarter of all seeds, in blocks of four, so that some also have persistent faults.
             has_names: seed / 4 % 4 == 1,
+            // Coprime with the periods above, so that holds meet all rules, names and persistent faults.
+            has_holds: seed % 5 < 2,
+            is_orderly: false,
             ignored: Vec::new(),
             bug: None,
         }
@@ -86,6 +93,14 @@ impl Plan {
     /// Whether the plan has this trouble.
     pub fn has(&self, trouble: PersistentFault) -> bool {
         self.troubles.contains(&trouble)
+    }
+
+    /// Returns how stale the cache behind a status write can be, in milliseconds. Only a single controller on a fast
+    /// network without faults has such a bound.
+    pub fn lag_max_ms(&self) -> Option<i64> {
+        let has_faults = self.faulty_per_mille > 0 || self.nemesis_every_ms > 0;
+        let is_fast = self.latency_max_us.max(self.lag_max_us) <= 50_000;
+        (self.controllers == 1 && is_fast && !has_faults).then_some(2_000)
     }
 
     /// A cluster in which nothing happens by itself.

@@ -15,7 +15,7 @@ use crate::check::Violation;
 /// How soon the gate of a probe has to open: time for some thirty round trips, and for the pauses after a conflict.
 const PROBED_WITHIN: u64 = 5 * SECOND;
 /// After this time, all back-offs that began during the faults are over.
-const SETTLED_AFTER: u64 = 60 * SECOND;
+pub(super) const SETTLED_AFTER: u64 = 60 * SECOND;
 /// The number of probes in a run.
 const PROBES: u64 = 3;
 /// Pods that wait for the limit that is edited.
@@ -28,6 +28,9 @@ const EDITED_FOR: u64 = 20 * SECOND;
 impl World {
     pub(super) fn probe(&mut self) -> Result<(), Violation> {
         self.pass(SETTLED_AFTER)?;
+        if self.plan.has_holds {
+            self.start_hold();
+        }
         for number in 0..PROBES {
             let name = format!("probe-{number}");
             let uid = self.create_plain(&home(), &name, &name);

@@ -192,12 +192,19 @@ impl World {
             // The server's clock has jumped while this process was stopped, maybe long ago.
             self.checker.doubt_tokens(now.saturating_add(TIME_AGREED));
         }
+        if server_micros > self.server.clock().0.saturating_add(1_000) {
+            self.checker.clock_misread(now);
+        }
         let (clock_ms, life) = (replica.clock_ms(now), replica.life);
         let Some(process) = &mut replica.process else {
             return;
         };
+        if server_micros > 0 && is_off_by > SECOND || clock_ms < process.clock_ms() {
+            self.disturbed_at = Some(now);
+        }
         process.post.mailbox().server_micros = server_micros;
         process.run(clock_ms);
+        self.history.extend(process.history.try_iter());
         let (calls, watches) = {
             let mut mailbox = process.post.mailbox();
             (

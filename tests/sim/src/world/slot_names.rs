@@ -67,6 +67,7 @@ impl World {
             19..=22 => self.scale_named(&key),
             23..=25 => self.add_names(&key),
             26..=28 => self.recreate_with_or_without_names(&key),
+            29..=33 if self.plan.is_orderly => {}
             29..=32 => self.erase_named_lease(&key),
             33 => self.roll_back_crds(),
             _ => self.reapply_pruned(),

@@ -165,6 +165,11 @@ impl World {
         self.server.create_pod(pod, false)
     }
 
+    /// Makes the `Date` of responses two hours too late, or correct again.
+    pub(crate) fn set_date_wrong(&mut self, is_wrong: bool) {
+        self.date_ahead = if is_wrong { DATE_OFF } else { 0 };
+    }
+
     /// Makes the `Date` of answers wrong for some seconds, then right again.
     pub(super) fn change_date(&mut self) {
         if self.tenant.is_over {

@@ -89,6 +89,7 @@ impl World {
             26 => self.touch(),
             27 => self.replace_limit(),
             28 => self.edit_labels(),
+            29 | 30 | 36 | 37 if self.plan.is_orderly => {}
             29 => self.forge(),
             30 => self.open_gate_by_hand(),
             31 => self.take_away_foreign_gate(),
@@ -103,6 +104,9 @@ impl World {
             _ => self.clean_up(),
         }
         self.name_owners_act();
+        if self.plan.has_holds && self.dice.one_in(8) {
+            self.start_hold();
+        }
         let pause = self.about_ms(self.plan.people_every_ms);
         self.schedule(pause, What::People);
     }

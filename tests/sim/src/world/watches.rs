@@ -175,6 +175,8 @@ impl World {
 
     /// Shows a list of all objects. Returns how many events that is.
     fn show_list(&mut self, place: usize, index: usize) -> usize {
+        // A list is not in the order of the writes.
+        self.checker.watch_gap();
         let length = self.server.log.len();
         let watch = &mut self.replicas[place].watches[index];
         watch.shown = Some(length);
@@ -217,6 +219,7 @@ impl World {
                 continue;
             }
             if std::mem::take(&mut watch.skips_next) {
+                self.checker.watch_gap();
                 continue;
             }
             told = told.saturating_add(watch.tell_of(&self.server, &entry.change));

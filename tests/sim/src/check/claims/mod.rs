@@ -6,6 +6,7 @@
 //! of its nominal duration.
 
 mod holding;
+mod holds;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use sluice::api::claim::{ClaimKind, ClaimPhase, SlotClaimStatus};
 use sluice::ledger::{Ask, LimitKey, ParsedRequest};
 
 pub(super) use self::holding::Room;
+pub use self::holds::Stability;
 use super::{Checker, Truth, Violation, broken, is_take};
 use crate::server::{Entry, SeenClaim, Server, Writer};
 use crate::world::processes::Processes;
@@ -115,6 +117,10 @@ impl Checker {
             }
             (ClaimPhase::Pending, ClaimPhase::Granted) => {
                 reach(counts, "claim: granted");
+                let is_named = is.status.grants.iter().any(|it| !it.slot_names.is_empty());
+                if is.spec.is_hold() && is_named {
+                    reach(counts, "hold: granted a named slot");
+                }
                 self.claim_grant(now, entry, truth)
             }
             (ClaimPhase::Pending, ClaimPhase::Denied) => {
@@ -255,6 +261,7 @@ impl Checker {
             return Ok(());
         }
         match claim.status.reason.as_str() {
+            "Expired" if claim.spec.is_hold() => reach(counts, "hold: expired"),
             "Expired" => {
                 reach(counts, "claim: expired");
                 // Whether it may expire by now is judged by [`super::invariants`].

@@ -29,12 +29,12 @@ const KEEPS_FOR: u64 = 5 * SECOND;
 /// In one of this many actions, a process reads its claim from the server.
 const LOOKS_ITSELF_ONE_IN: u64 = 20;
 
-fn test(path: &str, value: Value) -> PatchOperation {
+pub(super) fn test(path: &str, value: Value) -> PatchOperation {
     let path = path.to_owned();
     PatchOperation::Test { path, value }
 }
 
-fn add(path: &str, value: Value) -> PatchOperation {
+pub(super) fn add(path: &str, value: Value) -> PatchOperation {
     let path = path.to_owned();
     PatchOperation::Add { path, value }
 }
@@ -220,6 +220,7 @@ impl World {
         let renewal = Renewal {
             seq: holder.seq,
             time: Some(time),
+            until: None,
         };
         let mut operations = vec![
             test("/metadata/uid", json!(seen.claim.uid.as_str())),
@@ -283,6 +284,7 @@ impl World {
         let renewal = Renewal {
             seq: holder.seq,
             time: None,
+            until: None,
         };
         let operations = vec![
             test("/metadata/uid", json!(uid.as_str())),

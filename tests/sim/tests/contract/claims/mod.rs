@@ -104,6 +104,7 @@ pub(crate) async fn a_claim_is_granted_revoked_and_deleted_as_it_was_seen(site: 
         uses: 1,
         copies: 1,
         comes_back: None,
+        is_hold: false,
     };
     let raise = ClaimAction::RaiseAttempt {
         from: Attempt::Number(0),
@@ -161,4 +162,23 @@ pub(crate) async fn a_claim_is_granted_revoked_and_deleted_as_it_was_seen(site: 
         .await
         .unwrap();
     assert_eq!(claim(site, "c").await, None);
+}
+
+pub(crate) async fn the_end_of_a_hold_is_stored_and_changes_only_with_a_renewal(site: &impl Site) {
+    let extension = |seq: i64, until: &str| [("/spec/renew", json!({"seq": seq, "until": until}))];
+    let until = async || claim(site, "c").await.unwrap().claim.unwrap().until;
+    site.create_claim("c", "gpu").await;
+    assert_eq!(until().await, None);
+    let first = extension(1, "2026-01-01T00:00:00Z");
+    hold(site, "c", &first).await.unwrap();
+    assert_eq!(until().await, Some(Micros(1_767_225_600_000_000)));
+    hold(site, "c", &first).await.unwrap();
+    is_invalid(hold(site, "c", &extension(1, "2026-01-01T00:01:00Z")).await);
+    is_invalid(hold(site, "c", &[renewal(1)]).await);
+    let second = extension(2, "2026-01-01T00:01:00Z");
+    hold(site, "c", &second).await.unwrap();
+    assert_eq!(until().await, Some(Micros(1_767_225_660_000_000)));
+    // A client that does not know the field drops it with its next renewal.
+    hold(site, "c", &[renewal(3)]).await.unwrap();
+    assert_eq!(until().await, None);
 }
