@@ -2,6 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use sluice_testenv::Ports;
@@ -20,6 +21,11 @@ const BINARY: &str = "SLUICE_BINARY";
 pub(super) fn binary() -> OsString {
     let built = || env!("CARGO_BIN_EXE_sluice").into();
     std::env::var_os(BINARY).unwrap_or_else(built)
+}
+
+/// Returns the file to which the controllers of a namespace log.
+pub(super) fn log_path(stage: &Stage, namespace: &str) -> PathBuf {
+    stage.directory().join(format!("sluice-{namespace}.log"))
 }
 
 pub(super) struct Controller {
@@ -66,17 +72,18 @@ impl Controller {
 
     /// Starts a controller with these flags.
     pub(super) fn launch(stage: &Stage, namespace: &str, flags: &[&str]) -> Result<Self> {
-        Self::launch_binary(&binary(), stage, namespace, flags)
+        Self::launch_binary(&binary(), stage, namespace, flags, &[])
     }
 
-    /// Starts the controller in `binary` with these flags.
+    /// Starts the controller in `binary` with these flags and environment variables.
     pub(super) fn launch_binary(
         binary: &OsStr,
         stage: &Stage,
         namespace: &str,
         flags: &[&str],
+        environment: &[(&str, &str)],
     ) -> Result<Self> {
-        let log = stage.directory().join(format!("sluice-{namespace}.log"));
+        let log = log_path(stage, namespace);
         let log = File::options().create(true).append(true).open(log)?;
         let mut ports = Ports::new()?;
         let (metrics, health) = (ports.take()?, ports.take()?);
@@ -88,6 +95,7 @@ impl Controller {
             .args(flags)
             .env("KUBECONFIG", stage.plane.kubeconfig())
             .env("SLUICE_ADMISSION_POLICIES", "")
+            .envs(environment.iter().copied())
             .stdin(Stdio::null())
             .stderr(log)
             .kill_on_drop(true)

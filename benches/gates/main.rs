@@ -15,6 +15,7 @@
 //! | `l` | what a status write of a limit costs the API server, with 1, 20 and 200 leases, against one without a schema |
 //! | `m` | gates per second and status writes of an unnamed limit, against the binary in `SLUICE_EARLIER_BINARY` |
 //! | `n` | the same for a limit with 200 names, against an unnamed one with 200 slots |
+//! | `o` | the same with history logging, against a controller that runs with `sluice::history=off` |
 //! | `f` | pods that have nothing to do with Sluice are created and changed, with its policies and without |
 //!
 //! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
@@ -25,13 +26,16 @@ mod controller;
 mod creation;
 mod floor;
 mod handoff;
+mod history;
 mod hostile;
 mod lease;
+mod load;
 mod names;
 mod observer;
 mod opening;
 mod page;
 mod parts;
+mod policies;
 #[path = "../report/mod.rs"]
 mod report;
 mod restart;
@@ -48,8 +52,8 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Parts of this benchmark; (e) is `cargo bench --bench ledger`.
-const PARTS: [&str; 13] = [
-    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n",
+const PARTS: [&str; 14] = [
+    "a", "b", "c", "d", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o",
 ];
 
 #[tokio::main]
@@ -72,6 +76,7 @@ async fn main() -> ExitCode {
         "k" => page::run(stage, report).await,
         "m" => names::against_earlier_version(stage, report).await,
         "n" => names::against_unnamed(stage, report).await,
+        "o" => history::run(stage, report).await,
         _ => statuses::run(stage, report).await,
     })
     .await
