@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use crate::api::names;
+use crate::client::Denial;
 
 /// Returns the server's error message, or the reason the server was unreachable.
 pub(super) fn describe(error: &kube::Error) -> String {
@@ -20,15 +20,12 @@ pub(super) fn describe(error: &kube::Error) -> String {
     } else {
         status.message.clone()
     };
+    if status.code == 403 {
+        let advice = Denial::of(&message).advice();
+        return advice.map_or_else(|| message.clone(), |advice| format!("{message}; {advice}"));
+    }
     let hint = match status.code {
         401 => "; log in again, or select another context with --context",
-        403 if message.contains("ValidatingAdmissionPolicy") => "",
-        403 if !message.contains(names::GROUP) => {
-            "; ask a cluster administrator for this permission"
-        }
-        403 => {
-            "; ask a cluster administrator for the sluice-viewer role (to read) or the sluice-admin role (to modify)"
-        }
         // The second form is returned when the whole API group is missing.
         404 if message.contains("could not find the requested resource")
             || message.contains("404 page not found") =>
@@ -36,10 +33,16 @@ pub(super) fn describe(error: &kube::Error) -> String {
             "; Sluice's CRDs are not installed on this cluster, or --context selects the wrong cluster"
         }
         // The message already names the missing namespace.
-        404 if message.starts_with("namespaces ") => {
-            "; the part of a key before / is a namespace, so within a name use - instead"
+        404 if status
+            .details
+            .as_ref()
+            .is_some_and(|it| it.kind == "namespaces") =>
+        {
+            "; check -n, and the part of a key before /, which is a namespace: within a name, use - instead"
         }
-        409 => "; the object was modified concurrently: check it, then run the command again",
+        409 if !status.is_already_exists() => {
+            "; the object was modified concurrently: check it, then run the command again"
+        }
         _ => "",
     };
     format!("{message}{hint}")
@@ -65,17 +68,24 @@ mod tests {
     use super::*;
 
     fn api(code: u16, message: &str) -> kube::Error {
-        let status = serde_json::json!({"code": code, "message": message, "reason": "R"});
+        let kind = message.split(' ').next();
+        let status = serde_json::json!({
+            "code": code, "message": message, "reason": "R", "details": {"kind": kind},
+        });
         kube::Error::Api(serde_json::from_value(status).unwrap())
     }
 
     #[test]
     fn a_refusal_says_what_to_do() {
         for (code, message, hint) in [
-            (403, "pods is forbidden", "for this permission"),
             (
                 403,
-                "cannot list resource \"locks\" in API group \"sluice.dev\"",
+                "pods is forbidden: User \"a\" cannot list resource \"pods\" in API group \"\" in the namespace \"team\"",
+                "a cluster administrator",
+            ),
+            (
+                403,
+                "locks.sluice.dev is forbidden: User \"a\" cannot list resource \"locks\" in API group \"sluice.dev\" in the namespace \"team\"",
                 "sluice-viewer",
             ),
             (
@@ -94,6 +104,9 @@ mod tests {
             let text = describe(&api(code, message));
             assert!(text.starts_with(message) && text.contains(hint), "{text}");
         }
+        let quota = "locks.sluice.dev \"a\" is forbidden: exceeded quota: objects, requested: count/locks.sluice.dev=1";
+        let text = describe(&api(403, quota));
+        assert!(!text.contains("role"), "{text}");
         assert_eq!(describe(&api(500, "")), "the server responded with 500 R");
     }
 }

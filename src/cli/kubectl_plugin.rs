@@ -3,15 +3,17 @@
 //! When the binary is invoked as `kubectl-sluice`, usage, help and examples read `kubectl sluice`.
 //! Also tested in `tests/it/cli`.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use clap::builder::StyledStr;
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command, Error};
 
-use crate::cli::commands::acquire;
+use crate::cli::args::{argv, kind};
 use crate::cli::commands::completion::candidates;
+use crate::cli::commands::run::export;
+use crate::cli::query::request;
 
 /// The binary name of the kubectl plugin.
 const PLUGIN: &str = "kubectl-sluice";
@@ -35,13 +37,37 @@ const UNSUPPORTED_KUBECTL_FLAGS: [(&[&str], &str); 2] = [
 pub(super) fn matches(root: Command) -> (Command, ArgMatches) {
     let argv0 = std::env::args_os().next().unwrap_or_default();
     let command = command(&argv0, root);
-    let matches = command.clone().try_get_matches().unwrap_or_else(|error| {
+    let words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let matches = parse(&command, &argv0, &words).unwrap_or_else(|error| {
         if error.use_stderr() {
-            acquire::on_usage_error();
+            export::on_usage_error();
         }
         with_hint(error).exit()
     });
     (command, matches)
+}
+
+/// Parses `words`, accepting kubectl's forms as well.
+fn parse(command: &Command, argv0: &OsStr, words: &[OsString]) -> Result<ArgMatches, Error> {
+    let attempt = |words: &[OsString]| {
+        let words = words.iter().map(OsString::as_os_str);
+        command
+            .clone()
+            .try_get_matches_from(std::iter::once(argv0).chain(words))
+    };
+    let words = argv::flags_after_subcommand(command, words);
+    attempt(&words).or_else(|error| {
+        let is_kind = |word: &str| {
+            kind::parse(word).is_some() || request::parse_name(&format!("{word}/name")).is_some()
+        };
+        let joined = match (error.kind(), error.get(ContextKind::InvalidArg)) {
+            (ErrorKind::UnknownArgument, Some(ContextValue::String(name))) => {
+                argv::join_kind(&words, name, is_kind)
+            }
+            _ => None,
+        };
+        joined.map_or(Err(error), |words| attempt(&words))
+    })
 }
 
 /// Handles a completion request from kubectl or a shell. Returns `false` if this invocation is not

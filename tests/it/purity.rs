@@ -72,7 +72,7 @@ const LAYERS: [(&str, &str); 5] = [
     ("src", "connections listen election controller webhook cli"),
     (
         "src/cli",
-        "exit api_error poll error objects output args query live commands",
+        "exit api_error error objects output poll args query live commands",
     ),
 ];
 /// Folders of the ledger that have state.

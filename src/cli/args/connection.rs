@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use http::header::{HeaderValue, USER_AGENT};
 use kube::Client;
 use kube::api::{Api, ApiResource};
 use kube::config::Config;
@@ -25,6 +26,9 @@ use crate::controller::lists::Listable;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connect timeout, and the idle timeout within a response.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The API server records the part before `/` as the field manager of every write.
+const AGENT: &str = concat!("sluice/", env!("CARGO_PKG_VERSION"));
 
 /// Options that select the API server.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -87,7 +91,10 @@ impl Connection {
             return Ok(config.clone());
         }
         let (file, context) = (self.kubeconfig.as_deref(), self.context.as_deref());
-        let config = client::configuration_of(file, context).await?;
+        let mut config = client::configuration_of(file, context).await?;
+        config
+            .headers
+            .push((USER_AGENT, HeaderValue::from_static(AGENT)));
         if let Some(plugin) = client::plugin_of(&config) {
             kuberc::check_plugin(plugin)?;
         }

@@ -23,10 +23,14 @@ pub(in crate::cli) fn resource(kind: LimitKind) -> ApiResource {
     }
 }
 
-/// Parses the name of a kind.
+/// Parses the name of a kind, in any spelling that kubectl accepts.
 pub(in crate::cli) fn parse(input: &str) -> Option<LimitKind> {
-    let mut kinds = ALL.into_iter();
-    kinds.find(|kind| matches_kind(input, &resource(*kind).kind, names::GROUP, short(*kind)))
+    let kinds = [(LimitKind::Limit, "climit"), (LimitKind::Lock, "slock")];
+    let matches =
+        |kind, short_name| matches_kind(input, &resource(kind).kind, names::GROUP, short_name);
+    kinds
+        .into_iter()
+        .find_map(|(kind, short_name)| matches(kind, short_name).then_some(kind))
 }
 
 /// Returns whether `input` refers to the kind with this name, API group and short name.

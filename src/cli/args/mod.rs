@@ -1,10 +1,12 @@
 //! Arguments that several subcommands share, and the API server connection that they select.
 //!
+//! - [`argv`]: kubectl's argument order and `KIND NAME` form.
 //! - [`connection`]: the server and namespace, by kubectl's rules.
 //! - `kuberc`: the allowlist of credential plugins.
 //! - [`kind`], [`target`]: a limit or lock as an argument.
 //! - [`names`]: validated names of namespaces, objects and labels.
 
+pub(super) mod argv;
 pub(super) mod connection;
 pub(super) mod kind;
 mod kuberc;

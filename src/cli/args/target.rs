@@ -5,7 +5,7 @@
 //! | `build`, `build:worker-1` | a limit in the current namespace |
 //! | `build--worker-1` | the same limit by its object name, as printed by `kubectl get` |
 //! | `licences/matlab` | a limit in another namespace |
-//! | `lock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
+//! | `lock/production`, `slock/production`, `climit/build` | a kind and a key, as in kubectl and `sluice quarantine` |
 //! | `lock/licences/matlab` | a kind, a namespace and a key |
 //!
 //! A first segment that names a kind is always parsed as the kind. For a namespace called `lock`,
@@ -116,6 +116,8 @@ mod tests {
             ("climit/licences/matlab", "limit licences/matlab"),
             ("lock/deploy", "lock team/deploy"),
             ("locks/ops/tag:etl", "lock ops/tag:etl"),
+            ("slock/deploy", "lock team/deploy"),
+            ("slock.sluice.dev/ops/deploy", "lock ops/deploy"),
             ("lock.sluice.dev/deploy", "lock team/deploy"),
             (
                 "concurrencylimits.v1alpha1.sluice.dev/gpu",
@@ -129,6 +131,19 @@ mod tests {
         assert_eq!(lock.to_string(), "lock ops/deploy");
         assert_eq!(qualified_args(&lock), "lock/deploy -n ops");
         assert_eq!(lock.other_kind().to_string(), "limit ops/deploy");
+    }
+
+    #[test]
+    fn the_short_names_of_the_crds_are_kinds() {
+        use kube::CustomResourceExt as _;
+
+        for (short_names, kind) in [
+            (crate::api::Lock::shortnames(), LimitKind::Lock),
+            (crate::api::ConcurrencyLimit::shortnames(), LimitKind::Limit),
+        ] {
+            let parsed: Vec<_> = short_names.iter().map(|it| kind::parse(it)).collect();
+            assert_eq!(parsed, [Some(kind)]);
+        }
     }
 
     #[test]

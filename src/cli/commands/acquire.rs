@@ -18,6 +18,7 @@ use std::process::{Child, Command, Stdio};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::cli::args::argv;
 use crate::cli::commands::run::RunOptions;
 use crate::cli::commands::run::guardian::current_exe_command;
 use crate::cli::commands::run::ipc::messages;
@@ -26,7 +27,7 @@ use crate::cli::commands::run::processes::Process;
 use crate::cli::commands::run::progress::interrupted;
 use crate::cli::commands::run::request_args::{self, RequestArgs};
 use crate::cli::commands::run::signals::Signals;
-use crate::cli::commands::run::warnings;
+use crate::cli::commands::run::{export, warnings};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::output::{self, Format, Output};
@@ -125,27 +126,8 @@ pub(in crate::cli) struct Acquired {
 }
 
 pub(in crate::cli) async fn run(arguments: Arguments) -> Result<u8, CliError> {
-    let export = arguments.export;
-    let result = acquire(arguments).await;
-    if let Some(error) = result.as_ref().err().filter(|_| export) {
-        output::print(&failing_command(error.code()))?;
-    }
-    result
-}
-
-/// Returns a shell command that fails with `code`, so that a script under `set -e` stops when it
-/// evaluates the output.
-fn failing_command(code: u8) -> String {
-    format!("(exit {code})\n")
-}
-
-/// Handles an argument parsing error. With `--export` the output is evaluated by a shell, so this
-/// prints a command that fails.
-pub(in crate::cli) fn on_usage_error() {
-    if std::env::args_os().any(|it| it == "--export") {
-        // If stdout is closed, no shell is reading it.
-        let _ = output::print(&failing_command(exit::USAGE));
-    }
+    let is_exported = arguments.export;
+    export::fail_in_shell(is_exported, acquire(arguments).await)
 }
 
 async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
@@ -173,7 +155,15 @@ async fn acquire(arguments: Arguments) -> Result<u8, CliError> {
         }
     };
     match arguments.output.format {
-        _ if arguments.export => output::print(&export_commands(&acquired, &variables))?,
+        _ if arguments.export => {
+            let (claim, tokens) = (&acquired.claim, &acquired.tokens);
+            output::print(&export::commands(
+                claim,
+                tokens,
+                &acquired.lock_tokens,
+                &variables,
+            ))?;
+        }
         Format::Table => output::print_line(&acquired.claim)?,
         Format::Json | Format::Yaml => arguments.output.one(&acquired, String::new)?,
     }
@@ -190,23 +180,6 @@ fn warn_if_unsignallable(arguments: &Arguments) {
             Process::describe(arguments.parent)
         ));
     }
-}
-
-/// Returns the shell commands that `--export` prints.
-fn export_commands(acquired: &Acquired, variables: &NameVariables) -> String {
-    let export =
-        |name: &str, value: &str| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
-    let mut lines = vec![
-        export("SLUICE_CLAIM", &acquired.claim),
-        export("SLUICE_TOKENS", &acquired.tokens),
-        export("SLUICE_LOCK_TOKENS", &acquired.lock_tokens),
-    ];
-    lines.extend(variables.iter().filter_map(|(name, value)| match value {
-        Some(value) => Some(export(name, value)),
-        // Only if it is set, so that scripts without named limits receive only `export` lines.
-        None => std::env::var_os(name).map(|_| format!("unset {name}\n")),
-    }));
-    lines.concat()
 }
 
 /// A handle to the keeper process.
@@ -226,8 +199,10 @@ impl KeeperProcess {
             with_exit_code(exit::FAILED, message)
         };
         let mut command: Command = current_exe_command();
-        // Skip the program name and `acquire`.
-        let arguments = std::env::args_os().skip(2);
+        let words: Vec<_> = std::env::args_os().skip(1).collect();
+        let (flags, rest) = argv::split_connection_flags(&words);
+        // Skip `acquire`.
+        let arguments = flags.iter().chain(rest.iter().skip(1));
         let mut child = command
             .arg(NAME)
             .args(arguments)

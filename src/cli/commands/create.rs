@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use kube::api::{Api, DynamicObject, PostParams};
 use serde_json::{Map, Value, json};
 
-use crate::api::duration::parse_duration;
-use crate::api::key::Key;
+use crate::api::key::{Key, quoted};
 use crate::api::names::API_VERSION;
+use crate::api::rate::Rate;
 use crate::api::slot_names::SlotNames;
 use crate::cli::args::kind;
 use crate::cli::args::names::{check_label, check_label_value};
@@ -85,7 +85,7 @@ pub(in crate::cli) struct Arguments {
     /// Seconds before slots are released if a pod's termination cannot be confirmed.
     #[arg(long, value_name = "SECONDS")]
     settle_seconds: Option<i32>,
-    /// Refill rate, such as 2/1s or 100/1h. Creates a rate limit.
+    /// Refill rate, such as 2/s, 100/min or 5/90s. Creates a rate limit.
     #[arg(long, value_name = "N/TIME")]
     decay: Option<String>,
     /// Maximum number of slots that the pods and claims of one namespace may hold in total.
@@ -352,18 +352,9 @@ fn family(arguments: &Arguments) -> Result<Value, String> {
 
 /// Parses a refill rate such as `2/1s` (two slots per second).
 fn decay(text: &str) -> Result<Value, String> {
-    let invalid =
-        |reason: &str| format!("--decay {text}: {reason}; expected N/TIME, such as 2/1s or 100/1h");
-    let (slots, time) = text.split_once('/').ok_or_else(|| invalid("missing '/'"))?;
-    let slots: u32 = slots
-        .parse()
-        .map_err(|_| invalid(&format!("{slots:?} is not a number of slots")))?;
-    let time = parse_duration(time).map_err(|reason| invalid(&reason.to_string()))?;
-    let seconds = time.as_secs();
-    if time.subsec_nanos() != 0 || seconds == 0 {
-        return Err(invalid("the period must be in whole seconds"));
-    }
-    Ok(json!({"slots": slots, "perSeconds": seconds}))
+    let decay = text.parse::<Rate>().and_then(Rate::decay);
+    let decay = decay.map_err(|reason| format!("--decay {}: {reason}", quoted(text)))?;
+    Ok(json!(decay))
 }
 
 /// Parses `Same`, `All` or a list of namespace labels.
@@ -444,6 +435,17 @@ mod tests {
     }
 
     #[test]
+    fn rates_are_spelled_as_in_the_sdks() {
+        let table = include_str!("../../../tests/cases/spellings.json");
+        let table: Value = serde_json::from_str(table).unwrap();
+        for case in table["rates"].as_array().unwrap() {
+            let parsed = decay(case[0].as_str().unwrap());
+            let parsed = parsed.map_or(Value::Null, |it| json!([it["slots"], it["perSeconds"]]));
+            assert_eq!(parsed, case[1], "{case}");
+        }
+    }
+
+    #[test]
     fn slots_default_to_the_number_of_names() {
         for (line, spec) in [
             (
@@ -519,11 +521,8 @@ mod tests {
                 "invalid worker name",
             ),
             ("gpu --slots -1", "-1"),
-            ("gpu --slots 3 --decay 2", "missing '/'"),
-            ("gpu --slots 3 --decay x/1s", "not a number"),
-            ("gpu --slots 3 --decay 2/500ms", "whole seconds"),
-            ("gpu --slots 3 --decay 2/1500ms", "whole seconds"),
-            ("gpu --slots 3 --decay 0.5/1s", "not a number"),
+            ("gpu --slots 3 --decay 2", "--decay \"2\": "),
+            ("gpu --slots 3 --decay x/1s", "--decay \"x/1s\": "),
             ("gpu --slots 2.5", "2.5"),
             ("gpu --slots 3 --lease 15.5", "15.5"),
             ("gpu --slots 3 --lock-delay 500ms", "500ms"),

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use sluice::api::names;
+use sluice::client::OnDemandLock;
 
 use crate::support::{Shell, World, commands, text_of};
 
@@ -10,9 +11,10 @@ const PAGE: &str = "docs/recipes.md";
 /// The pod of the CronJob, as the page names it.
 const REPORT: &str = "shop-report-x7k2p";
 /// What some commands print. Programs print which tokens they got.
-const PRINTED: [(&str, &str); 4] = [
+const PRINTED: [(&str, &str); 5] = [
     ("sluice lock shop", "shop="),
     ("sluice holders", REPORT),
+    ("sluice lock --create", "sha256:"),
     ("sluice run --slots", "exports:acme="),
     ("sluice run --kubeconfig", "matlab="),
 ];
@@ -28,7 +30,7 @@ fn cron_job() -> Value {
 async fn the_recipes_are_typed_as_they_stand() {
     let world = World::new("cli-recipes").await;
     let shell = Shell::open(world.plane(), world.namespace()).await;
-    for program in ["helm", "export-reports", "simulate"] {
+    for program in ["helm", "deploy-preview", "export-reports", "simulate"] {
         shell.install(program, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
     }
     for team in ["team-a", "team-b"] {
@@ -48,7 +50,7 @@ async fn the_recipes_are_typed_as_they_stand() {
             // There is no other one any more.
             shell.run("mv ~/config ~/licences.yaml").await;
         }
-        let printed = shell.run(&line).await;
+        let printed = shell.run(&format!("BRANCH=feature/ABC_12; {line}")).await;
         if line.contains(REPORT) {
             world.lock_holders("shop", []).await;
         }
@@ -58,6 +60,9 @@ async fn the_recipes_are_typed_as_they_stand() {
         }
     }
     assert_eq!(seen, PRINTED.len());
+    let branch = OnDemandLock::new("deploy-feature/ABC_12").key().unwrap();
+    let branch = world.lock_now(&branch.replace(':', "--")).await;
+    assert_eq!(branch.spec()["idleSeconds"], 3_600);
     let limit = world.limit_now("matlab").await;
     assert_eq!(limit.spec()["sharing"], "Fair");
     assert_eq!(limit.spec()["allowedNamespaces"]["from"], "Selector");

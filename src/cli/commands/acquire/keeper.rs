@@ -23,6 +23,7 @@ use crate::cli::commands::run::ipc;
 use crate::cli::error::CliError;
 use crate::cli::exit;
 use crate::cli::output;
+use crate::cli::poll::WaitLog;
 use crate::client::Loss;
 
 /// Name of the hidden subcommand that runs a keeper.
@@ -123,7 +124,7 @@ async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliErr
         .request
         .validate(&default_holder(arguments.parent))?;
     let since = Instant::now();
-    let mut last_reason = String::new();
+    let mut log = WaitLog::default();
     let mut acquired = std::pin::pin!(backend.acquire(&request));
     let mut delay = Duration::from_secs(1);
     loop {
@@ -136,9 +137,8 @@ async fn acquire(arguments: Arguments, backend: &Backend) -> Result<Held, CliErr
         let reason = backend
             .explain_wait(&request, since.elapsed(), Detail::Full)
             .await;
-        if reason != last_reason {
-            let _ = send(&KeeperMessage::Waiting(reason.clone()));
-            last_reason = reason;
+        if let Some(line) = log.line(&reason, since.elapsed()) {
+            let _ = send(&KeeperMessage::Waiting(line));
         }
     }
 }

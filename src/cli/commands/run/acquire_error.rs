@@ -1,19 +1,21 @@
 //! Translates acquisition errors into an exit code and a message that suggests a flag or command.
 //!
-//! Reads the requested limits and locks to identify a missing one. Tested against a real control
-//! plane in `tests/it/cli/first_hour.rs`.
+//! The SDK determines the cause and the kind of advice; this module words it for the subcommand in
+//! use. Reads the requested limits and locks to identify a missing one. Tested against a real
+//! control plane in `tests/it/cli/first_hour.rs`.
 
 use super::backend::limit_key;
-use super::request_args::ValidatedRequest;
-use crate::cli::args::Server;
+use super::request_args::{Subcommand, ValidatedRequest, key};
+use crate::api::request::Mention;
+use crate::cli::args::{Server, kind};
 use crate::cli::error::{CliError, with_exit_code};
 use crate::cli::exit;
 use crate::cli::query::limits;
-use crate::client::{AcquireError, TryAcquireError};
-use crate::ledger::{LimitKind, Reason};
+use crate::client::{AcquireError, Advice, TryAcquireError};
+use crate::ledger::{LimitKey, LimitKind, Reason};
 
 /// Converts an SDK acquisition error into a [`CliError`].
-pub(super) async fn to_cli_error(
+pub(in crate::cli) async fn to_cli_error(
     server: &Server,
     request: &ValidatedRequest,
     error: TryAcquireError,
@@ -28,21 +30,6 @@ pub(super) async fn to_cli_error(
             return with_exit_code(exit::TIMEOUT, message);
         }
     };
-    let reason = match &error {
-        AcquireError::Denied { reason, .. } => Some(Reason::parse(reason)),
-        _ => None,
-    };
-    let code = match &error {
-        AcquireError::Timeout { .. } => exit::TIMEOUT,
-        AcquireError::Denied { .. } if reason == Some(Reason::Superseded) => exit::SUPERSEDED,
-        AcquireError::Missing { .. }
-        | AcquireError::Denied { .. }
-        | AcquireError::IdConflict { .. }
-        | AcquireError::Forbidden(_) => exit::REFUSED,
-        AcquireError::Invalid(_) => exit::USAGE,
-        // Unavailable, cancelled, closed, or any other error that prevents the request.
-        _ => exit::FAILED,
-    };
     let message = match &error {
         AcquireError::Timeout { waited, .. } => {
             controller_warning(server, request).await.map(|cause| {
@@ -53,15 +40,44 @@ pub(super) async fn to_cli_error(
             })
         }
         AcquireError::Missing { .. } => describe_missing(server, request).await,
-        AcquireError::Denied { .. } if reason == Some(Reason::WorkerUnknown) => Some(format!(
-            "{request}: this is a per-worker limit; add --worker NAME"
-        )),
-        AcquireError::Forbidden(_) => Some(format!(
-            "{error}; ask a cluster administrator for the sluice-claimer role"
-        )),
         _ => None,
     };
-    with_exit_code(code, message.unwrap_or_else(|| error.to_string()))
+    let message = message.unwrap_or_else(|| with_advice(&error, request));
+    with_exit_code(exit_code(&error), message)
+}
+
+fn exit_code(error: &AcquireError) -> u8 {
+    match error {
+        AcquireError::Timeout { .. } => exit::TIMEOUT,
+        AcquireError::Denied { reason, .. } if Reason::parse(reason) == Reason::Superseded => {
+            exit::SUPERSEDED
+        }
+        AcquireError::Missing { .. }
+        | AcquireError::Denied { .. }
+        | AcquireError::IdConflict { .. }
+        | AcquireError::Forbidden(_) => exit::REFUSED,
+        AcquireError::Invalid(_) => exit::USAGE,
+        // Unavailable, cancelled, closed, or any other error that prevents the request.
+        _ => exit::FAILED,
+    }
+}
+
+/// Formats the error with the change to the command line that resolves it, if there is one.
+fn with_advice(error: &AcquireError, request: &ValidatedRequest) -> String {
+    let advice = match error.advice() {
+        Some(Advice::NameWorker) => {
+            return format!("{request}: this is a per-worker limit; add --worker NAME");
+        }
+        Some(Advice::HoldSlots) => {
+            "to hold its slots while a command runs, use `sluice run --slots`"
+        }
+        Some(Advice::UnbindPod) => "omit --pod",
+        Some(Advice::CreateOrIgnore) => "create it with `sluice create`",
+        Some(Advice::RequestAsLimit) => "request it as a limit",
+        Some(Advice::RequestAsLock) => "request it as a lock",
+        _ => return error.to_string(),
+    };
+    format!("{}; {advice}", error.problem())
 }
 
 /// Returns a warning if no controller is serving this request, in which case nothing can be
@@ -84,21 +100,52 @@ async fn describe_missing(server: &Server, request: &ValidatedRequest) -> Option
         if !matches!(limits::find(server, &target).await, Ok(None)) {
             continue;
         }
-        let other = target.other_kind();
-        if matches!(limits::find(server, &other).await, Ok(Some(_))) {
-            let (kind, flag) = match other.kind {
-                LimitKind::Limit => ("limit", "--slots"),
-                LimitKind::Lock => ("lock", "--lock"),
-            };
-            return Some(format!(
-                "{target} does not exist, but a {kind} with that name does; use {flag} {}",
-                other.text()
-            ));
+        if let Some(advice) = misread_as(server, mention, &target, request.subcommand).await {
+            return Some(format!("{target} does not exist, but {advice}"));
         }
-        let cause = limits::missing(server, &target).await;
-        return Some(format!(
-            "{cause}; to run without it, use --if-missing ignore"
-        ));
+        let mut message = limits::missing(server, &target).await.to_string();
+        if target.kind == LimitKind::Lock {
+            message.push_str("; to create the lock on demand, add --create");
+        }
+        if request.subcommand != Subcommand::Hold {
+            message.push_str("; to run without it, use --if-missing ignore");
+        }
+        return Some(message);
     }
     None
+}
+
+/// Suggests how to request an existing object that the user probably meant: one of the other kind,
+/// or one whose kind prefix was parsed as a namespace.
+async fn misread_as(
+    server: &Server,
+    mention: &Mention,
+    target: &LimitKey,
+    subcommand: Subcommand,
+) -> Option<String> {
+    let (mention, meant) = match mention.namespace.as_deref().and_then(kind::parse) {
+        Some(kind) if limits::namespace_is_missing(server, target.namespace.as_str()).await => {
+            let mention = Mention {
+                namespace: None,
+                ..mention.clone()
+            };
+            let own = server.namespace.as_str().into();
+            (mention, LimitKey::new(kind, own, target.name.clone()))
+        }
+        _ => (mention.clone(), target.other_kind()),
+    };
+    limits::find(server, &meant).await.ok()??;
+    let key = key(&mention);
+    let form = match (meant.kind, subcommand) {
+        (LimitKind::Limit, Subcommand::Run) => format!("--slots {key}"),
+        (LimitKind::Limit, Subcommand::Lock) => format!("`sluice run --slots {key}`"),
+        (LimitKind::Limit, Subcommand::Hold | Subcommand::RateLimit) => key,
+        (LimitKind::Lock, Subcommand::Run) => format!("--lock {key}"),
+        (LimitKind::Lock, Subcommand::Hold) => format!("lock/{key}"),
+        (LimitKind::Lock, Subcommand::Lock | Subcommand::RateLimit) => {
+            format!("`sluice lock {key}`")
+        }
+    };
+    let kind = meant.kind.word();
+    Some(format!("a {kind} with that name does; use {form}"))
 }

@@ -1,4 +1,4 @@
-//! Adapter between the SDK and `sluice run`, `lock`, `acquire` and `rate-limit`.
+//! Adapter between the SDK and `sluice run`, `lock`, `acquire`, `hold` and `rate-limit`.
 //!
 //! Translates command-line requests into SDK requests. [`super::acquire_error`] translates the
 //! SDK's errors.
@@ -14,7 +14,7 @@ use super::held::{Held, RELEASE_TIMEOUT};
 use super::progress::INITIAL_DELAY;
 use super::request_args::{ValidatedRequest, key};
 use super::warnings::{self, Warn};
-use super::{acquire_error, name_variables};
+use super::{acquire_error, name_variables, nested};
 use crate::api::request::{Amount, Mention, MentionKind};
 use crate::cli::args::target;
 use crate::cli::args::{Scope, Server};
@@ -117,7 +117,8 @@ impl Backend {
 
     /// Acquires slots and locks, waiting until they are granted.
     pub(in crate::cli) async fn acquire(&self, ask: &ValidatedRequest) -> Result<Held, CliError> {
-        let (it, ask) = self.prepare(ask).await?;
+        let ask = self.prepare(ask).await?;
+        let it = self.connected().await?;
         let sdk_request = sdk_request(&it.client, &ask);
         let result = if ask.timeout == Some(Duration::ZERO) {
             sdk_request.try_acquire().await
@@ -152,16 +153,15 @@ impl Backend {
 
     /// Consumes slots from a rate limit.
     pub(in crate::cli) async fn take(&self, request: &ValidatedRequest) -> Result<(), CliError> {
-        let (it, request) = self.prepare(request).await?;
-        let keys: Vec<String> = request.mentions.iter().map(key).collect();
-        let slots = request.mentions.iter().find_map(|it| match it.amount {
-            Amount::Slots(slots) | Amount::Rate(slots) => Some(slots),
-            Amount::Shared | Amount::Exclusive => None,
-        });
-        let mut rate = it
-            .client
-            .rate_limit(keys)
-            .occupy(slots.unwrap_or(1))
+        let request = self.prepare(request).await?;
+        let it = self.connected().await?;
+        let mut rate = it.client.rate_limit(Vec::<String>::new());
+        for mention in &request.mentions {
+            if let Amount::Slots(slots) | Amount::Rate(slots) = mention.amount {
+                rate = rate.slots(key(mention), slots);
+            }
+        }
+        rate = rate
             .holder(request.holder.clone())
             .if_missing(request.if_missing);
         if let Some(priority) = request.priority {
@@ -183,25 +183,26 @@ impl Backend {
 
     /// Connects, and returns the request with its worker resolved and the elapsed time deducted
     /// from its timeout.
-    async fn prepare(
+    pub(in crate::cli) async fn prepare(
         &self,
         request: &ValidatedRequest,
-    ) -> Result<(&Connected, ValidatedRequest), CliError> {
+    ) -> Result<ValidatedRequest, CliError> {
         let started = Instant::now();
         let preparing = async {
             let connected = self.connected().await?;
             let resolved = self.resolve_worker(request.clone()).await?;
-            for warning in &resolved.warnings {
+            let nested = nested::warning(&connected.server, &resolved).await;
+            for warning in resolved.warnings.iter().chain(&nested) {
                 (self.warn)(warning);
             }
-            Ok::<_, CliError>((connected, resolved))
+            Ok::<_, CliError>(resolved)
         };
         let Some(timeout) = request.timeout.filter(|it| !it.is_zero()) else {
             return preparing.await;
         };
         let allowed = timeout.max(CONNECT_TIMEOUT_MIN);
         let prepared = tokio::time::timeout(allowed, preparing).await;
-        let (connected, mut request) = prepared.map_err(|_| {
+        let mut request = prepared.map_err(|_| {
             let seconds = allowed.as_secs_f64();
             let message =
                 format!("{request}: timed out connecting to the API server after {seconds} s");
@@ -210,7 +211,7 @@ impl Backend {
         // A zero timeout would mean a single attempt.
         let remaining = timeout.saturating_sub(started.elapsed());
         request.timeout = Some(remaining.max(Duration::from_millis(1)));
-        Ok((connected, request))
+        Ok(request)
     }
 
     /// Replaces each family in the request with the worker's limit. Other limits are unchanged, as
@@ -251,9 +252,21 @@ impl Backend {
         waited: Duration,
         detail: Detail,
     ) -> String {
+        self.explain_claim(request, None, waited, detail).await
+    }
+
+    /// Like [`Self::explain_wait`], but prefers `reported`, the status message of a claim that the
+    /// SDK does not manage.
+    pub(in crate::cli) async fn explain_claim(
+        &self,
+        request: &ValidatedRequest,
+        reported: Option<String>,
+        waited: Duration,
+        detail: Detail,
+    ) -> String {
         // Stay silent for now: a credential plugin may be prompting on the terminal.
         let connected = self.connected.get();
-        let Some(Connected { client, server, .. }) =
+        let Some(Connected { server, .. }) =
             connected.filter(|it| it.since.elapsed() >= INITIAL_DELAY)
         else {
             return String::new();
@@ -278,16 +291,32 @@ impl Backend {
         if let Some((_, Some(reason))) = &*controller_warning {
             return format!("{prefix}: {reason}");
         }
+        let reason = match reported {
+            Some(reason) => reason,
+            None => self.obstacles(&request, waited, detail).await,
+        };
+        // Holder descriptions come from other users and must be escaped.
+        printable(&format!("{prefix}: {reason}"))
+    }
+
+    /// Describes the usage and holders of the requested limits and locks. Empty until connected.
+    pub(in crate::cli) async fn obstacles(
+        &self,
+        request: &ValidatedRequest,
+        waited: Duration,
+        detail: Detail,
+    ) -> String {
+        let Some(Connected { client, .. }) = self.connected.get() else {
+            return String::new();
+        };
         let wanted = request.mentions.iter().map(|it| Wanted {
             lock: it.kind() == MentionKind::Lock,
             key: key(it),
         });
-        let explain_wait = match detail {
+        match detail {
             Detail::Full => client.obstacles(wanted.collect(), waited).await,
             Detail::Brief => client.brief_obstacles(wanted.collect(), waited).await,
-        };
-        // Holder descriptions come from other users and must be escaped.
-        printable(&format!("{prefix}: {explain_wait}"))
+        }
     }
 
     /// Closes the client, waiting for in-flight releases.
@@ -314,6 +343,10 @@ fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
     let mut sdk_request = client.request();
     for mention in &ask.mentions {
         let key = key(mention);
+        if let Some(lock) = ask.on_demand_lock(mention) {
+            sdk_request = sdk_request.lock_on_demand(lock);
+            continue;
+        }
         sdk_request = match mention.amount {
             // Arguments never contain rates; `sluice rate-limit` uses `take` instead.
             Amount::Slots(slots) | Amount::Rate(slots) => sdk_request.slots(key, slots),
@@ -340,7 +373,7 @@ fn sdk_request(client: &Client, ask: &ValidatedRequest) -> Request {
 }
 
 /// Returns the limit or lock that `mention` refers to. `namespace` is the default namespace.
-pub(super) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
+pub(in crate::cli) fn limit_key(mention: &Mention, namespace: &str) -> LimitKey {
     let kind = match mention.kind() {
         MentionKind::Limit => LimitKind::Limit,
         MentionKind::Lock => LimitKind::Lock,

@@ -91,7 +91,7 @@ impl Held {
 }
 
 /// Returns the key of a token, qualified if it is outside the `own` namespace.
-fn display_key(token: &Token, own: &str) -> String {
+pub(in crate::cli) fn display_key(token: &Token, own: &str) -> String {
     match token.namespace == own {
         true => token.key.clone(),
         false => format!("{}/{}", token.namespace, token.key),
@@ -99,7 +99,7 @@ fn display_key(token: &Token, own: &str) -> String {
 }
 
 /// Formats tokens as `db=1795255800000042,licences/matlab=7`.
-fn format_tokens(tokens: &[Token], own: &str, locks: bool) -> String {
+pub(in crate::cli) fn format_tokens(tokens: &[Token], own: &str, locks: bool) -> String {
     let of_kind = tokens.iter().filter(|it| it.lock == locks);
     let entries = of_kind.map(|it| format!("{}={}", display_key(it, own), it.token));
     entries.collect::<Vec<_>>().join(",")

@@ -1,10 +1,12 @@
 //! `sluice run` and `sluice lock`: run a command only while slots and locks are held.
 //!
-//! - [`request_args`], [`progress`], [`warnings`]: the request, progress output while waiting, and
-//!   warnings about ineffective options.
+//! - [`request_args`], [`keys`], [`progress`], [`warnings`]: the request, progress output while
+//!   waiting, and warnings about ineffective options.
 //! - [`backend`], [`held`], [`acquire_error`]: the SDK adapter, the held slots, and acquisition
 //!   errors.
-//! - [`name_variables`]: the environment variables with the granted slot names.
+//! - [`nested`]: detects a request that waits for its own caller.
+//! - [`name_variables`], [`export`]: the environment variables with the granted slot names, and the
+//!   output of `--export`.
 //! - [`supervise`], [`survivors`]: supervision of the running command, and of processes that
 //!   outlive it.
 //! - [`guardian`], [`guardian_main`], [`ipc`]: the watchdog process that spawns the command,
@@ -19,16 +21,19 @@
 //! The controller makes all decisions about slots. Tested against a real control plane in
 //! `tests/it/cli/run.rs`.
 
-mod acquire_error;
+pub(in crate::cli) mod acquire_error;
 pub(in crate::cli) mod backend;
 pub(in crate::cli) mod clock;
 pub(in crate::cli) mod deadlines;
 pub(in crate::cli) mod descriptors;
+pub(in crate::cli) mod export;
 pub(in crate::cli) mod guardian;
 pub(in crate::cli) mod guardian_main;
 pub(in crate::cli) mod held;
 pub(in crate::cli) mod ipc;
+pub(in crate::cli) mod keys;
 pub(in crate::cli) mod name_variables;
+pub(in crate::cli) mod nested;
 pub(in crate::cli) mod platform;
 pub(in crate::cli) mod processes;
 pub(in crate::cli) mod progress;
@@ -103,6 +108,7 @@ pub(in crate::cli) struct Arguments {
 Examples:
   sluice lock deploy-db -- ./migrate.sh
   sluice lock schema:shared --timeout 5m -- psql -f report.sql
+  sluice lock --create \"deploy-$BRANCH\" -- ./deploy.sh    # a lock for each branch
 
 This is shorthand for `sluice run --lock NAME`.
 
@@ -110,7 +116,8 @@ This is shorthand for `sluice run --lock NAME`.
 
 {}", exit::HELP))]
 pub(in crate::cli) struct LockArguments {
-    /// Lock to acquire, such as deploy-db, or schema:shared for a shared lock.
+    /// Lock to acquire, such as deploy-db, or schema:shared for a shared lock. With --create, any
+    /// text.
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]

@@ -13,7 +13,7 @@ pub(in crate::cli) type NameVariables = BTreeMap<String, Option<String>>;
 /// Returns the variables for a request. `granted` has the names by first key segment.
 ///
 /// Fails if two segments with names map to the same variable, as `a-b` and `a.b` do.
-pub(super) fn build(
+pub(in crate::cli) fn build(
     requested: &[Mention],
     granted: &BTreeMap<String, Vec<String>>,
 ) -> Result<NameVariables, CliError> {
@@ -27,7 +27,7 @@ pub(super) fn build(
         let variable = variable_name(segment);
         if let Some(other) = segments.insert(variable.clone(), segment) {
             return Err(CliError::Usage(format!(
-                "cannot pass the slot names of both {other} and {segment} in {variable}, so the slots were released; rename one of the limits"
+                "cannot pass the slot names of both {other} and {segment} in {variable}; rename one of the limits"
             )));
         }
         variables.insert(variable, Some(names.join(",")));

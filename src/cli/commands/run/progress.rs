@@ -1,8 +1,8 @@
 //! Progress output while a request is waiting.
 //!
 //! On a terminal, a single status line is redrawn in place with as much of the reason as fits.
-//! Otherwise, a line is printed whenever the reason changes. The reason is polled from the SDK
-//! ([`super::backend`]) every few seconds.
+//! Otherwise, a line is printed whenever the reason changes, and at least once a minute. The reason
+//! is polled from the SDK ([`super::backend`]) every few seconds.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
@@ -15,6 +15,7 @@ use super::request_args::{self, ValidatedRequest};
 use super::signals::Signals;
 use crate::cli::error::CliError;
 use crate::cli::output;
+use crate::cli::poll::WaitLog;
 
 /// Delay before any progress is displayed, since most requests are granted immediately.
 pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(1);
@@ -34,6 +35,18 @@ pub(in crate::cli) async fn with_progress<T>(
     signals: &mut Signals,
     quiet: bool,
 ) -> Result<T, CliError> {
+    let explain = async |waited, detail| backend.explain_wait(request, waited, detail).await;
+    with_explanation(future, explain, request, signals, quiet).await
+}
+
+/// Like [`with_progress`], but gets the reason from `explain`, which receives the time waited.
+pub(in crate::cli) async fn with_explanation<T>(
+    future: impl Future<Output = Result<T, CliError>>,
+    explain: impl AsyncFn(Duration, Detail) -> String,
+    request: &ValidatedRequest,
+    signals: &mut Signals,
+    quiet: bool,
+) -> Result<T, CliError> {
     let mut future = std::pin::pin!(future);
     let mut line = StatusLine::new(quiet);
     let detail = if line.terminal {
@@ -44,7 +57,7 @@ pub(in crate::cli) async fn with_progress<T>(
     let since = line.since;
     let poll_after = async |delay| {
         tokio::time::sleep(delay).await;
-        backend.explain_wait(request, since.elapsed(), detail).await
+        explain(since.elapsed(), detail).await
     };
     let mut reading = std::pin::pin!(poll_after(INITIAL_DELAY));
     let mut draws = tokio::time::interval(REDRAW_INTERVAL);
@@ -76,6 +89,7 @@ struct StatusLine {
     since: Instant,
     terminal: bool,
     reason: String,
+    log: WaitLog,
     frame: usize,
     drawn: bool,
 }
@@ -86,6 +100,7 @@ impl StatusLine {
             since: Instant::now(),
             terminal: !quiet && std::io::stderr().is_terminal() && output::can_redraw(),
             reason: String::new(),
+            log: WaitLog::default(),
             frame: 0,
             drawn: false,
         }
@@ -96,8 +111,10 @@ impl StatusLine {
     }
 
     fn update(&mut self, reason: &str) {
-        if !self.terminal && reason != self.reason {
-            output::print_stderr(reason);
+        if !self.terminal
+            && let Some(line) = self.log.line(reason, self.since.elapsed())
+        {
+            output::print_stderr(line);
         }
         reason.clone_into(&mut self.reason);
     }

@@ -1,14 +1,17 @@
-//! Request arguments shared by `sluice run`, `acquire` and `lock`.
+//! Request arguments shared by `sluice run`, `lock`, `acquire`, `hold` and `rate-limit`.
 //!
 //! Keys use the same syntax as pod annotations, and are validated before anything is sent.
 
 use std::time::Duration;
 
+use super::keys::{self, OnDemandNames};
 use crate::api::claim::{MAX_HOLDER_LENGTH, MIN_LEASE_DURATION_SECONDS};
-use crate::api::duration::{BadDuration, parse_duration};
+use crate::api::duration::{parse_duration, parse_timeout};
 use crate::api::request::{Amount, Mention};
-use crate::api::{ClaimIfMissing, names, request};
+use crate::api::{ClaimIfMissing, request};
+use crate::cli::args::ObjectName;
 use crate::cli::error::CliError;
+use crate::client::OnDemandLock;
 
 /// The requested limits and locks, and the options for acquiring them.
 #[derive(Debug, Default, clap::Args)]
@@ -22,6 +25,35 @@ pub(in crate::cli) struct RequestArgs {
     lock: Vec<String>,
     #[command(flatten)]
     terms: AcquireOptions,
+    #[arg(skip)]
+    subcommand: Subcommand,
+}
+
+/// The syntax in which a request was written. Errors and advice use the same syntax.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::cli) enum Subcommand {
+    /// `sluice run` and `sluice acquire`.
+    #[default]
+    Run,
+    /// `sluice lock`.
+    Lock,
+    /// `sluice hold`.
+    Hold,
+    /// `sluice rate-limit`.
+    RateLimit,
+}
+
+/// Options that apply to the requested locks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, clap::Args)]
+#[command(next_help_heading = "Request")]
+pub(in crate::cli) struct LockOptions {
+    /// Create a missing lock, and have it deleted an hour after its last use. Its name may be any
+    /// text, such as feature/ABC_12, and never includes a namespace or a mode.
+    #[arg(long)]
+    pub(in crate::cli) create: bool,
+    /// Acquire the locks in shared mode.
+    #[arg(long)]
+    pub(in crate::cli) shared: bool,
 }
 
 /// Options that control an acquisition.
@@ -31,28 +63,30 @@ pub(in crate::cli) struct AcquireOptions {
     /// Maximum time to wait, such as 90s or 1h30m. Use 0 to try once. If omitted, wait
     /// indefinitely.
     #[arg(long, value_name = "TIME")]
-    timeout: Option<String>,
+    pub(in crate::cli) timeout: Option<String>,
     /// Time that the slots stay held after this process is killed or disconnected, from 15s up to
     /// the limit's lease duration. Defaults to that duration, or 60s if the limit has none.
     #[arg(long, value_name = "TIME")]
-    lease: Option<String>,
+    pub(in crate::cli) lease: Option<String>,
     /// Worker whose slots to use, for limits with perWorker.
     #[arg(long, value_name = "NAME")]
-    worker: Option<String>,
+    pub(in crate::cli) worker: Option<String>,
     /// Queue priority; higher values go first. Values above 0 must be allowed by the operator.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    priority: Option<i32>,
+    pub(in crate::cli) priority: Option<i32>,
     /// Description of the holder, displayed by `sluice holders`. Defaults to the host and program
     /// name.
     #[arg(long, value_name = "TEXT")]
-    holder: Option<String>,
+    pub(in crate::cli) holder: Option<String>,
     /// Action to take if a limit or lock does not exist.
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
-    if_missing: IfMissing,
+    pub(in crate::cli) if_missing: IfMissing,
     /// Name of a group in which only the newest request waits. An older command that is still
     /// waiting exits with code 121.
     #[arg(long, value_name = "NAME")]
-    only_latest: Option<String>,
+    pub(in crate::cli) only_latest: Option<String>,
+    #[command(flatten)]
+    pub(in crate::cli) locks: LockOptions,
 }
 
 /// The action to take if a limit or lock does not exist.
@@ -80,7 +114,11 @@ impl From<IfMissing> for ClaimIfMissing {
 /// A request built from validated arguments.
 #[derive(Clone, PartialEq, Debug)]
 pub(in crate::cli) struct ValidatedRequest {
+    pub(in crate::cli) subcommand: Subcommand,
     pub(in crate::cli) mentions: Vec<Mention>,
+    pub(in crate::cli) on_demand: OnDemandNames,
+    /// The claim name that the user chose.
+    pub(in crate::cli) id: Option<ObjectName>,
     pub(in crate::cli) timeout: Option<Duration>,
     pub(in crate::cli) lease: Option<Duration>,
     pub(in crate::cli) worker: Option<String>,
@@ -99,7 +137,23 @@ impl RequestArgs {
             slots: Vec::new(),
             lock: vec![lock],
             terms,
+            subcommand: Subcommand::Lock,
         }
+    }
+
+    /// Creates a request from a positional argument such as `gpu=2,lock/deploy`.
+    pub(in crate::cli) fn positional(
+        subcommand: Subcommand,
+        text: &str,
+        terms: AcquireOptions,
+    ) -> Result<Self, CliError> {
+        let (slots, lock) = keys::split_by_kind(text, terms.locks.create)?;
+        Ok(Self {
+            slots,
+            lock,
+            terms,
+            subcommand,
+        })
     }
 
     /// Validates the arguments. `default_holder` is used if `--holder` is not set.
@@ -107,29 +161,13 @@ impl RequestArgs {
         self,
         default_holder: &str,
     ) -> Result<ValidatedRequest, CliError> {
-        let given = [
-            (names::SLOTS, "--slots", &self.slots),
-            (names::LOCKS, "--lock", &self.lock),
-        ];
-        // Reject an empty value rather than ignore it. It usually comes from an unset variable, and
-        // the command must not run with fewer slots than intended.
-        let annotations = given
-            .iter()
-            .filter(|(_, _, texts)| !texts.is_empty())
-            .map(|(name, _, texts)| ((*name).to_owned(), texts.join(",")))
-            .collect();
-        let spec = request::parse(&annotations).map_err(|error| {
-            let flag = given.iter().find(|(name, ..)| *name == error.annotation);
-            CliError::Usage(match flag {
-                Some((_, flag, _)) => format!("{flag}: {}", error.problem),
-                None => error.to_string(),
-            })
-        })?;
-        let Some(spec) = spec else {
-            let reason = "no slots and no locks requested: use --slots or --lock";
-            return Err(CliError::Usage(reason.to_owned()));
-        };
         let terms = self.terms;
+        if terms.locks.create && terms.if_missing != IfMissing::Deny {
+            let reason = "--create conflicts with --if-missing; omit one of them";
+            return Err(CliError::Usage(reason.to_owned()));
+        }
+        let (mentions, on_demand) =
+            keys::parse(self.subcommand, &self.slots, &self.lock, terms.locks)?;
         let lease = terms
             .lease
             .as_deref()
@@ -155,12 +193,20 @@ impl RequestArgs {
         });
         let is_long = |it: &&String| it.chars().count() > MAX_HOLDER_LENGTH;
         let truncated = terms.holder.iter().filter(is_long);
-        let warnings = truncated
+        let mut warnings: Vec<String> = truncated
             .map(|_| format!("--holder is truncated to {MAX_HOLDER_LENGTH} characters"))
             .collect();
+        warnings.extend(
+            on_demand
+                .values()
+                .filter_map(|name| keys::literal_name_warning(name)),
+        );
         let holder = terms.holder.unwrap_or_else(|| default_holder.to_owned());
         Ok(ValidatedRequest {
-            mentions: spec.mentions,
+            subcommand: self.subcommand,
+            mentions,
+            on_demand,
+            id: None,
             timeout: timeout(terms.timeout.as_deref())?,
             lease,
             worker: terms.worker,
@@ -182,15 +228,11 @@ fn slugify(text: &str) -> String {
 }
 
 /// Parses the value of `--timeout`, which may be 0.
-pub(in crate::cli) fn timeout(value: Option<&str>) -> Result<Option<Duration>, CliError> {
-    match value {
-        Some(text) if text == "0" || parse_duration(text) == Err(BadDuration::Zero) => {
-            Ok(Some(Duration::ZERO))
-        }
-        value => value
-            .map(|text| parse_time_flag("--timeout", text))
-            .transpose(),
-    }
+fn timeout(value: Option<&str>) -> Result<Option<Duration>, CliError> {
+    let parse = |text| {
+        parse_timeout(text).map_err(|reason| CliError::Usage(format!("--timeout {text}: {reason}")))
+    };
+    value.map(parse).transpose()
 }
 
 fn parse_time_flag(flag: &str, text: &str) -> Result<Duration, CliError> {
@@ -206,10 +248,26 @@ pub(in crate::cli) fn default_holder(program: &str) -> String {
     format!("{host}: {program}")
 }
 
+impl ValidatedRequest {
+    /// Returns the lock that `--create` creates for `mention`, if any.
+    pub(in crate::cli) fn on_demand_lock(&self, mention: &Mention) -> Option<OnDemandLock> {
+        let lock = OnDemandLock::new(self.on_demand.get(&mention.key)?.as_str());
+        match mention.amount {
+            Amount::Exclusive => Some(lock),
+            Amount::Shared => Some(lock.shared()),
+            Amount::Slots(_) | Amount::Rate(_) => None,
+        }
+    }
+}
+
 impl std::fmt::Display for ValidatedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let texts = self.mentions.iter().map(|it| {
-            let key = key(it);
+            let key = self
+                .on_demand
+                .get(&it.key)
+                .cloned()
+                .unwrap_or_else(|| key(it));
             match it.amount {
                 Amount::Slots(1) | Amount::Rate(1) => key,
                 Amount::Slots(slots) | Amount::Rate(slots) => format!("{key}={slots}"),
@@ -238,7 +296,7 @@ mod tests {
         RequestArgs {
             slots: owned(slots),
             lock: owned(lock),
-            terms: AcquireOptions::default(),
+            ..RequestArgs::default()
         }
     }
 
@@ -271,6 +329,20 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             assert!(error.contains(reason), "{slots:?} {lock:?}: {error}");
+            assert!(!error.contains("annotation"), "{error}");
+        }
+    }
+
+    #[test]
+    fn timeouts_are_spelled_as_in_the_sdks() {
+        let table = include_str!("../../../../tests/cases/spellings.json");
+        let table: serde_json::Value = serde_json::from_str(table).unwrap();
+        for case in table["durations"].as_array().unwrap() {
+            let millis = timeout(case[0].as_str())
+                .ok()
+                .flatten()
+                .map(|it| it.as_millis());
+            assert_eq!(millis, case[1].as_u64().map(u128::from), "{case}");
         }
     }
 

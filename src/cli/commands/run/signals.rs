@@ -136,7 +136,7 @@ impl Signals {
 
     /// Awaits a future that usually completes quickly. After [`SIGNAL_GRACE`], a terminating signal
     /// cancels it and `None` is returned.
-    pub(super) async fn unless_interrupted<T>(
+    pub(in crate::cli) async fn unless_interrupted<T>(
         &mut self,
         future: impl Future<Output = T>,
     ) -> Option<T> {

@@ -1,0 +1,216 @@
+//! Parses the requested limits and locks with the grammar of pod annotations.
+
+use std::collections::BTreeMap;
+
+use super::request_args::{LockOptions, Subcommand};
+use crate::api::key::{Key, LOCK_MODE_SEGMENTS, quoted};
+use crate::api::names;
+use crate::api::request::{self, Amount, Mention, MentionKind, Problem};
+use crate::cli::args::{kind, target};
+use crate::cli::error::CliError;
+use crate::client::OnDemandLock;
+use crate::ledger::LimitKind;
+
+/// The name that the user gave to each lock that is created on demand, by the lock's key.
+pub(in crate::cli) type OnDemandNames = BTreeMap<Key, String>;
+
+/// Parses the entries for limits and for locks.
+pub(super) fn parse(
+    subcommand: Subcommand,
+    slots: &[String],
+    locks: &[String],
+    options: LockOptions,
+) -> Result<(Vec<Mention>, OnDemandNames), CliError> {
+    let (slots_label, locks_label) = match subcommand {
+        Subcommand::Run => ("--slots", "--lock"),
+        Subcommand::Lock => ("NAME", "NAME"),
+        Subcommand::Hold | Subcommand::RateLimit => ("KEY", "KEY"),
+    };
+    for (flag, is_given) in [("--create", options.create), ("--shared", options.shared)] {
+        if is_given && locks.is_empty() {
+            return Err(CliError::Usage(format!(
+                "{flag} applies only to locks, and no lock is requested; remove it"
+            )));
+        }
+    }
+    let mut mentions = parse_list(names::SLOTS, slots_label, slots)?;
+    let mut on_demand = OnDemandNames::new();
+    if options.create {
+        for name in locks {
+            let key = on_demand_key(name)?;
+            on_demand.insert(key.clone(), name.clone());
+            let (namespace, amount) = (None, Amount::Exclusive);
+            mentions.push(Mention {
+                namespace,
+                key,
+                amount,
+            });
+        }
+    } else {
+        mentions.extend(parse_list(names::LOCKS, locks_label, locks)?);
+    }
+    if options.shared {
+        let locks = mentions
+            .iter_mut()
+            .filter(|it| it.kind() == MentionKind::Lock);
+        locks.for_each(|it| it.amount = Amount::Shared);
+    }
+    if mentions.is_empty() {
+        let reason = "no slots and no locks requested: use --slots or --lock";
+        return Err(CliError::Usage(reason.to_owned()));
+    }
+    Ok((mentions, on_demand))
+}
+
+/// Parses `entries` as the value of `annotation`. Errors name `label` instead of the annotation.
+fn parse_list(annotation: &str, label: &str, entries: &[String]) -> Result<Vec<Mention>, CliError> {
+    if entries.is_empty() {
+        return Ok(Vec::new());
+    }
+    // An empty value is rejected rather than ignored. It usually comes from an unset variable, and
+    // the command must not run with fewer slots than intended.
+    let parsed = request::parse(&[(annotation.to_owned(), entries.join(","))].into());
+    let spec = parsed.map_err(|error| {
+        CliError::Usage(match error.problem {
+            Problem::Empty { what } => {
+                format!("{label}: is empty (is a variable unset?); specify at least one {what}")
+            }
+            problem @ Problem::Key { .. } if annotation == names::LOCKS => {
+                format!("{label}: {problem}; to use any text as the name of a lock, add --create")
+            }
+            problem => format!("{label}: {problem}"),
+        })
+    })?;
+    Ok(spec.map(|it| it.mentions).unwrap_or_default())
+}
+
+/// Returns the key of the lock that `--create` uses for `name`, which is the same in all SDKs.
+fn on_demand_key(name: &str) -> Result<Key, CliError> {
+    let invalid = |cause: &dyn std::fmt::Display| {
+        CliError::Usage(format!("--create: lock {}: {cause}", quoted(name)))
+    };
+    let key = OnDemandLock::new(name).key().map_err(|it| invalid(&it))?;
+    Key::parse(&key).map_err(|it| invalid(&it))
+}
+
+/// Returns a warning if a name for `--create` has a kind or a mode, which become part of the name.
+pub(super) fn literal_name_warning(name: &str) -> Option<String> {
+    let prefix = name.split_once('/').map(|(prefix, _)| prefix);
+    let has_kind = prefix.and_then(kind::parse) == Some(LimitKind::Lock);
+    (has_kind || mode_suffix(name).is_some()).then(|| {
+        format!(
+            "with --create, all of {} is the name of a separate lock; omit lock/, and use --shared to select the mode",
+            quoted(name)
+        )
+    })
+}
+
+/// Returns the position of a `:shared` or `:exclusive` suffix.
+fn mode_suffix(entry: &str) -> Option<usize> {
+    let (key, mode) = entry.rsplit_once(':')?;
+    LOCK_MODE_SEGMENTS.contains(&mode).then_some(key.len())
+}
+
+/// Splits a positional argument into the entries for limits and those for locks. Each key may have
+/// any form that [`target`] accepts. With `is_on_demand`, everything after `lock/` is one name.
+pub(super) fn split_by_kind(
+    text: &str,
+    is_on_demand: bool,
+) -> Result<(Vec<String>, Vec<String>), CliError> {
+    let (mut slots, mut locks) = (Vec::new(), Vec::new());
+    let mut rest = Some(text);
+    while let Some(text) = rest {
+        let prefixed = text.trim_start().split_once('/');
+        let lock = prefixed.filter(|(prefix, _)| kind::parse(prefix) == Some(LimitKind::Lock));
+        if let Some((_, name)) = lock.filter(|_| is_on_demand) {
+            locks.push(name.to_owned());
+            break;
+        }
+        let split = text.split_once(',');
+        let entry = split.map_or(text, |(entry, _)| entry).trim();
+        rest = split.map(|(_, rest)| rest);
+        let suffix = entry.find('=').or_else(|| lock.and(mode_suffix(entry)));
+        let (key, suffix) = entry.split_at(suffix.unwrap_or(entry.len()));
+        let target = target::parse(key.trim_end(), false, "")?;
+        let entry = match target.namespace.as_str() {
+            "" => format!("{}{suffix}", target.text()),
+            namespace => format!("{namespace}/{}{suffix}", target.text()),
+        };
+        match target.kind {
+            LimitKind::Limit => slots.push(entry),
+            LimitKind::Lock => locks.push(entry),
+        }
+    }
+    Ok((slots, locks))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Map, Value, json};
+
+    use super::super::request_args::key;
+    use super::*;
+
+    /// Returns the amount of each requested key, or null if the request is rejected.
+    fn amounts(slots: &[String], locks: &[String], create: bool) -> Value {
+        let options = LockOptions {
+            create,
+            shared: false,
+        };
+        let Ok((mentions, _)) = parse(Subcommand::Run, slots, locks, options) else {
+            return Value::Null;
+        };
+        let amounts = mentions.iter().map(|it| match it.amount {
+            Amount::Slots(slots) | Amount::Rate(slots) => (key(it), json!(slots)),
+            mode => (key(it), json!(format!("{mode:?}"))),
+        });
+        amounts.collect::<Map<_, _>>().into()
+    }
+
+    #[test]
+    fn keys_are_spelled_as_in_the_sdks() {
+        let table = include_str!("../../../../tests/cases/spellings.json");
+        let table: Value = serde_json::from_str(table).unwrap();
+        let cases = |name: &str| {
+            let cases = table[name].as_array().unwrap().iter();
+            cases.map(|it| ([it[0].as_str().unwrap().to_owned()], it[1].clone()))
+        };
+        for (text, expected) in cases("limits") {
+            assert_eq!(amounts(&text, &[], false), expected, "{text:?}");
+        }
+        for (text, expected) in cases("locks") {
+            assert_eq!(amounts(&[], &text, false), expected, "{text:?}");
+        }
+        for (text, key) in cases("onDemand") {
+            let expected = key
+                .as_str()
+                .map_or(Value::Null, |key| json!({key: "Exclusive"}));
+            assert_eq!(amounts(&[], &text, true), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_positional_argument_is_split_by_kind() {
+        for (text, is_on_demand, slots, locks) in [
+            ("gpu=2, ops/db", false, "gpu=2 ops/db", ""),
+            (
+                "climit/gpu--a=3,slock/b:shared",
+                false,
+                "gpu:a=3",
+                "b:shared",
+            ),
+            ("lock/ops/a,gpu:shared", false, "gpu:shared", "ops/a"),
+            ("gpu,lock/feature/A_1,b", true, "gpu", "feature/A_1,b"),
+        ] {
+            let found = split_by_kind(text, is_on_demand).unwrap();
+            assert_eq!(
+                [found.0.join(" "), found.1.join(" ")],
+                [slots, locks],
+                "{text}"
+            );
+        }
+        for text in ["", "gpu,", "GPU", "lock/"] {
+            assert!(split_by_kind(text, false).is_err(), "{text}");
+        }
+    }
+}
