@@ -117,10 +117,16 @@ async fn a_lease_is_followed_across_a_crash_of_the_controller() {
     );
     let (_, table, _) = history(none, &format!("db {} --at 1h", file.display()));
     assert!(
-        table.contains("is unknown") && !table.contains("nobody"),
+        table.contains("is unknown") && !table.contains("not held"),
         "{table}"
     );
+    world.finish().await;
+}
 
+#[tokio::test]
+async fn errors_name_their_cause() {
+    let world = World::new("cli-history-errors").await;
+    let none = Path::new("/no/kubeconfig");
     let admin = world.plane().kubeconfig();
     let user = world.plane().kubeconfig_as("nobody", &[]).unwrap();
     for (kubeconfig, line, code, message) in [

@@ -147,7 +147,7 @@ fn completeness(view: &View<'_>, zone: &TimeZone) -> Vec<String> {
     let complete = names(&|it| it.in_use > Some(0) && it.unattributed == Some(0));
     lines.extend(complete.map(|it| format!("At {time}, all holders of {it} are known.")));
     let idle = names(&|it| it.in_use == Some(0));
-    lines.extend(idle.map(|it| format!("At {time}, nobody held {it}.")));
+    lines.extend(idle.map(|it| format!("At {time}, not held: {it}.")));
     lines.extend(unattributed.map(|it| {
         format!("At {time}, {it} had holders that the input does not identify: {missing}.")
     }));

@@ -44,7 +44,7 @@ LIMIT     PEAK     AT-CAPACITY   COVERED   GRANTS   MEDIAN-WAIT   LONGEST-WAIT
 team/db   3 of 3   6m            11m       2        15s           20s
 ";
     assert_eq!(text(&night(), Period::All), expected);
-    assert!(text(&night(), Period::At(time(30))).contains("nobody held team/db"));
+    assert!(text(&night(), Period::At(time(30))).contains("not held: team/db"));
     let since = json(&night(), Period::Since(time(601)));
     assert_eq!(since["items"].as_array().unwrap().len(), 1);
     let summary = &since["limits"][0];
@@ -85,7 +85,7 @@ fn a_gap_is_never_presented_as_not_held() {
     ] {
         let text = text(&lines, Period::At(time(at)));
         assert!(
-            text.contains(expected) && !text.contains("nobody"),
+            text.contains(expected) && !text.contains("not held"),
             "{text}"
         );
     }
