@@ -7,8 +7,11 @@ import copy
 import importlib
 import inspect
 import math
+import os
 import pickle
+import re
 import signal
+import time
 import uuid
 import warnings
 from collections.abc import Generator, Iterator
@@ -17,6 +20,10 @@ from contextlib import ExitStack, nullcontext
 from typing import Any
 
 import pytest
+
+# Prefect reads these when it is imported.
+os.environ.update(DO_NOT_TRACK="1", PREFECT_SERVER_ANALYTICS_ENABLED="false")
+
 from prefect import flow, task
 from prefect.cache_policies import INPUTS, TASK_SOURCE
 from prefect.concurrency.asyncio import AcquireConcurrencySlotTimeoutError, ConcurrencySlotAcquisitionError
@@ -109,6 +116,60 @@ def test_errors_are_prefects_own(sluice_limits: SetLimits, caplog: pytest.LogCap
         assert slots.missing == ("none",)
     sync.rate_limit("none")
     assert caplog.text.count("['none'] do not exist - skipping acquisition") == 2
+
+
+def test_advice_names_prefects_parameters(sluice_limits: SetLimits) -> None:
+    sluice_limits({"gpu": 1})
+    with sync.concurrency("gpu"):
+        for block, advice in (
+            (sync.concurrency("gpu", timeout_seconds=0.01), "timeout_seconds="),
+            (sync.concurrency("gpu", timeout_seconds=0), "timeout_seconds="),
+            (sync.concurrency("gpu", max_retries=0), "max_retries="),
+            (sync.concurrency("none", strict=True), "strict=False"),
+        ):
+            with pytest.raises((TimeoutError, ConcurrencySlotAcquisitionError), match=advice) as raised, block:
+                pass
+            assert not re.search("timeout=|if_missing|wait=|sluice.dev/", str(raised.value))
+
+
+@pytest.mark.parametrize("kind", ["sync", "asyncio", "rate"])
+def test_the_run_log_has_the_wait_and_the_grant(
+    sluice_limits: SetLimits, caplog: pytest.LogCaptureFixture, kind: str
+) -> None:
+    sluice_limits({"gpu": 1, "api": "1/4s"})
+    backfill = sluice.concurrency("gpu", holder="backfill").acquire()
+
+    def logged() -> list[str]:
+        # Prefect sends the records of this logger to the log of the run whose ID they carry.
+        records = [it for it in caplog.records if it.name == "prefect.flow_runs" and hasattr(it, "flow_run_id")]
+        return [it.getMessage() for it in records if "concurrency slots" in it.getMessage()]
+
+    def release_once_logged() -> None:
+        deadline = time.monotonic() + 60
+        while not logged() and time.monotonic() < deadline:
+            time.sleep(0.05)
+        backfill.release()
+
+    @flow
+    async def wait() -> None:
+        if kind == "sync":
+            with sync.concurrency("gpu"):
+                pass
+        elif kind == "asyncio":
+            async with theirs_async.concurrency("gpu"):
+                pass
+        else:
+            # The first call does not wait, and logs nothing.
+            sync.rate_limit("api")
+            sync.rate_limit("api")
+
+    with ThreadPoolExecutor() as threads:
+        threads.submit(release_once_logged)
+        asyncio.run(wait())
+    name, reason = ("api", "api") if kind == "rate" else ("gpu", "backfill")
+    waiting, *_, granted = logged()
+    assert re.fullmatch(rf"Waiting for concurrency slots on \['{name}'\]: .*{reason}.*", waiting)
+    assert re.fullmatch(rf"Acquired concurrency slots on \['{name}'\] after \d+ s.", granted)
 
 
 def test_a_strict_block_ends_when_its_slots_are_lost() -> None:

@@ -18,6 +18,7 @@ from prefect.logging.loggers import get_run_logger
 import sluice
 from sluice._limits import uid
 from sluice._sluice import _key_like
+from sluice._waiting import reporting
 
 if TYPE_CHECKING:
     from logging import Logger, LoggerAdapter
@@ -30,6 +31,14 @@ HOLDER_MAX = 256
 """The maximum length of a claim's holder description."""
 SIZE_TTL = 60.0
 """How long the size of a limit is cached for events, in seconds."""
+
+ADVICE = {
+    "timeout": "allow more time with timeout_seconds=, or try again later",
+    "missing": "create it, or run without it by passing strict=False",
+    "is_lock": "use sluice.lock(KEY)",
+    "worker": 'include a worker in the name, such as "gpu:worker-1"',
+}
+"""The advice for each cause of an error, where Prefect's parameters differ from Sluice's."""
 
 _names: dict[str, str] = {}
 _sizes: WeakKeyDictionary[sluice.Client, dict[str, tuple[float, str | None]]] = WeakKeyDictionary()
@@ -114,13 +123,32 @@ class Call:
         self._kind = kind
         self._client = sluice.client()
 
-    def translated(self, error: sluice.AcquireError) -> Exception:
+    @contextmanager
+    def acquiring(self) -> Iterator[None]:
+        """Converts the errors of the body's acquisition. If it has to wait, logs the reason and the grant."""
+        names, started, has_waited = list(self.keys.values()), time.monotonic(), False
+
+        def log_wait(reason: str) -> None:
+            nonlocal has_waited
+            has_waited = True
+            logger().info(f"Waiting for concurrency slots on {names!r}: {reason}")
+
+        try:
+            with reporting(list(self.keys), log_wait):
+                yield
+        except sluice.AcquireError as error:
+            raise self._translated(error) from error
+        if has_waited:
+            logger().info(f"Acquired concurrency slots on {names!r} after {time.monotonic() - started:.0f} s.")
+
+    def _translated(self, error: sluice.AcquireError) -> Exception:
         """Converts an error to Prefect's exception, so that existing handlers keep working."""
+        cause = error._reworded(ADVICE)
         # A timeout before the deadline means that `max_retries` was exhausted.
         if isinstance(error, TimeoutError) and self._timeout is not None and error.waited >= self._timeout:
-            message = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {error}"
+            message = f"Attempt to acquire concurrency slots timed out after {self._timeout} second(s): {cause}"
             return self._kind.timeout_error(message)
-        return self._kind.acquire_error(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {error}")
+        return self._kind.acquire_error(f"Unable to acquire concurrency slots on {list(self.keys.values())!r}: {cause}")
 
     def log_missing(self, missing: Iterable[str]) -> None:
         """Logs the limits that are skipped because they do not exist."""

@@ -54,13 +54,12 @@ async def concurrency(
 @asynccontextmanager
 async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGenerator[sluice.Slots, None]:
     """Holds slots while the body runs. Losing them cancels the body if `fails` is set, or else logs a warning."""
-    try:
-        slots = await request.aacquire()
-    except sluice.AcquireError as error:
-        raise call.translated(error) from error
+    slots: sluice.Slots | None = None
     keys: list[str] = []
     events: dict[str, Event | None] = {}
     try:
+        with call.acquiring():
+            slots = await request.aacquire()
         call.log_missing(slots.missing)
         await load_sizes(call)
         keys = [key for key in call.keys if key not in slots.missing]
@@ -72,8 +71,9 @@ async def held(call: Call, request: sluice.Request, *, fails: bool) -> AsyncGene
                 warn_if_collected(slots, error)
                 raise
     finally:
-        call.end(slots)
-        call.emit("released", keys, events)
+        if slots is not None:
+            call.end(slots)
+            call.emit("released", keys, events)
 
 
 async def rate_limit(
@@ -87,12 +87,10 @@ async def rate_limit(
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
     holder = holder_of(None)
-    try:
+    with call.acquiring():
         await sluice.arate_limit(
             list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder
         )
-    except sluice.AcquireError as error:
-        raise call.translated(error) from error
     await load_sizes(call)
     existing = call.existing()
     call.log_missing(key for key in call.keys if key not in existing)

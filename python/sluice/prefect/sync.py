@@ -51,13 +51,12 @@ def concurrency(
 @guarded
 def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluice.Slots, None, None]:
     """Holds slots while the body runs. Losing them raises on exit if `fails` is set, or else logs a warning."""
-    try:
-        slots = request.acquire()
-    except sluice.AcquireError as error:
-        raise call.translated(error) from error
+    slots: sluice.Slots | None = None
     keys: list[str] = []
     events: dict[str, Event | None] = {}
     try:
+        with call.acquiring():
+            slots = request.acquire()
         call.log_missing(slots.missing)
         load_sizes(call)
         keys = [key for key in call.keys if key not in slots.missing]
@@ -69,8 +68,9 @@ def held(call: Call, request: sluice.Request, *, fails: bool) -> Generator[sluic
                 warn_if_collected(slots, error)
                 raise
     finally:
-        call.end(slots)
-        call.emit("released", keys, events)
+        if slots is not None:
+            call.end(slots)
+            call.emit("released", keys, events)
 
 
 def rate_limit(
@@ -83,12 +83,10 @@ def rate_limit(
     if not names:
         return
     call = Call(names, timeout_seconds, {"slots-acquired": str(occupy)})
-    try:
+    with call.acquiring():
         sluice.rate_limit(
             list(call.keys), occupy, timeout=timeout_seconds, if_missing=if_missing(strict), holder=holder_of(None)
         )
-    except sluice.AcquireError as error:
-        raise call.translated(error) from error
     load_sizes(call)
     existing = call.existing()
     call.log_missing(key for key in call.keys if key not in existing)
