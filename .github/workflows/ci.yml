@@ -66,6 +66,25 @@ jobs:
     - run: rustup toolchain install
     - run: tests/testenv/rollback
     - run: tests/testenv/rollback 55de5199
+  # The snippets of docs/integrations.md in Airflow, Dagster and Prefect.
+  engines:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+    - uses: actions/checkout@v4
+    - uses: actions/setup-go@v5
+      with: {go-version-file: tests/testenv/controlplane/go.mod, cache: false}
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/sluice-testenv
+          ~/.cargo/registry
+        key: engines-${{ hashFiles('tests/testenv/controlplane/**', 'tests/testenv/src/assets/**', 'Cargo.lock') }}
+        restore-keys: |
+          engines-
+          tools-
+    - run: rustup toolchain install
+    - run: .ci/engines
   # The code that only macOS compiles, and the release scripts with Bash 3.2 and BSD tools.
   macos:
     runs-on: macos-15

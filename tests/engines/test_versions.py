@@ -1,0 +1,14 @@
+"""Checks that the manual names the versions that these tests install."""
+
+from pathlib import Path
+
+import pytest
+from manual import PAGE
+
+
+@pytest.mark.parametrize("tool", ["airflow", "dagster", "prefect"])
+def test_the_manual_names_the_pinned_versions(tool):
+    requirements = Path(__file__).parent / "requirements"
+    for pin in (requirements / f"{tool}.in").read_text().split():
+        assert pin in (requirements / f"{tool}.txt").read_text().split()
+        assert pin.replace("==", " ") in " ".join(PAGE.split())
