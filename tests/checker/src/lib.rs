@@ -14,8 +14,7 @@
 //! The checker assumes that the API server never reuses a UID and that its clock goes backwards
 //! only on a restore. It also assumes that a watch delivers writes in order, and that no controller
 //! overestimates the server's clock, unless a test declares otherwise. Names and sessions may
-//! repeat: a claim is identified by its UID, and two holders
-//! that use the same claim count as two.
+//! repeat: a claim is identified by its UID, and two holders that use the same claim count as two.
 //!
 //! Each [`Invariant`] has at least one invalid test history that must be reported under its number.
 //! Valid histories must pass.
