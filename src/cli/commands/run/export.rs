@@ -2,7 +2,8 @@
 
 use super::name_variables::NameVariables;
 use crate::cli::error::CliError;
-use crate::cli::{exit, output};
+use crate::cli::exit;
+use crate::cli::output;
 
 /// Returns the shell commands that export the claim, its fencing tokens and its slot names.
 pub(in crate::cli) fn commands(
