@@ -6,6 +6,7 @@
 use std::process::Command;
 
 use serde_json::json;
+use sluice_checker::{Invariant, Kind, ObjectRef};
 
 use super::{Fleet, earlier_folder};
 use crate::chart::claims::claim;
@@ -47,6 +48,9 @@ async fn holds_from_an_earlier_version_and_back() {
     let (code, _, stderr) = ended(&mut release);
     assert_eq!(code, Some(0), "{stderr}");
     world.holders("staging", []).await;
+    // The old CRD stores the released claim without `until`, which no other write may remove.
+    let pruned = ObjectRef::new(Kind::Claim, world.namespace(), "demo");
+    world.assume(|it| it.except(Invariant::ClaimLife, pruned));
     fleet.site.world.finish().await;
 }
 
