@@ -10,7 +10,7 @@ use crate::check::Violation;
 use crate::directed::claim::wants;
 use crate::directed::late::{is_revoke, until_sent};
 use crate::directed::{wait, wrong};
-use crate::server::Writer;
+use crate::server::{Call, Writer};
 use crate::world::{Point, SECOND, World};
 
 /// Creates a hold on both slots of `gpu`, which is granted if they are free.
@@ -118,7 +118,7 @@ pub(crate) fn shortened_late(world: &mut World) -> Result<(), Violation> {
     wait(world, 10)?;
     world.set_script([(0, Point::ErrorAppliedLate)].into());
     world.server.remove_claim(Writer::Person, &uid);
-    wait(world, 1)?;
+    until_sent(world, |call| matches!(call, Call::Status(_)))?;
     world.crash(0, 0);
     wait(world, 90)?;
     match token(world) {
