@@ -103,7 +103,7 @@ pub fn claim(object: DynamicObject, priority_max: Option<i32>) -> RequestView {
 /// Parses the fields of an invalid spec one by one, and retains the valid ones.
 ///
 /// `renew.seq` is extracted even if the rest of `renew` is invalid, because the patch that revokes
-/// a claim tests it. So is `renew.until`, which would otherwise leave a hold without an end.
+/// a claim tests it. So is `renew.until`, so that a hold retains its end time.
 fn parse_valid_fields(spec: &Value) -> SlotClaimSpec {
     let fields = spec.as_object().into_iter().flatten();
     let valid = fields.filter_map(|(name, value)| {

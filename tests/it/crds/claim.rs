@@ -136,7 +136,9 @@ async fn kubectl_get_shows_phase_reason_and_holder() {
     let rows = words(&text);
     assert_eq!(
         rows[0],
-        ["NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "AGE"],
+        [
+            "NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "AGE", "UNTIL"
+        ],
         "{text}"
     );
     assert_eq!(rows[1][..4], ["a", "Pending", "gpu", "nightly"], "{text}");
@@ -148,7 +150,8 @@ async fn kubectl_get_shows_phase_reason_and_holder() {
     let wide = kubectl(plane, &namespace, "get sclaim -o wide");
     let rows = words(&wide);
     let head = [
-        "NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "USER", "MESSAGE", "AGE", "NAMES",
+        "NAME", "PHASE", "REASON", "LIMIT", "LOCK", "HOLDER", "USER", "MESSAGE", "AGE", "UNTIL",
+        "NAMES",
     ];
     assert_eq!(rows[0], head, "{wide}");
     let row = [

@@ -9,6 +9,7 @@ use crate::support::{World, reason_of};
 async fn a_hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
     let world = World::with_limit("until", "gpu", 2).await;
     let end = format!("{:.0}", Timestamp::now() + SignedDuration::from_mins(10));
+    let mut uids = Vec::new();
     for (name, until) in [("valid", end.as_str()), ("invalid", "2026-13-45T99:00:00Z")] {
         let request = world.claim(name).slots("gpu", 1);
         let request = request.with("leaseDurationSeconds", 86_400);
@@ -17,6 +18,7 @@ async fn a_hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
             .create()
             .await;
         let claim = world.claim_granted(name).await;
+        uids.extend(claim.metadata.uid.clone());
         assert_eq!(reason_of(&claim), "Hold");
         assert_eq!(claim.status.unwrap().lease_duration_seconds, Some(86_400));
     }
@@ -34,5 +36,8 @@ async fn a_hold_gets_a_day_and_its_deletion_shortens_the_linger_time() {
         .eventually("a shorter linger time", is_shortened)
         .await;
     assert!(linger("invalid") > 86_400);
+    let uids = uids.join(",");
+    world.kubectl(&format!("annotate climit gpu sluice.dev/release={uids}"));
+    world.holders("gpu", []).await;
     world.finish().await;
 }

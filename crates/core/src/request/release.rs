@@ -70,15 +70,15 @@ impl Request {
         if let Some(at) = self.hold_settles_at(now) {
             return Some(at);
         }
+        let written = limit.lease(self.uid()).and_then(|lease| lease.linger);
         // Use the deadline computed on first observation, because the value in the status keeps
-        // decreasing.
-        if self.is_unresolved()
+        // decreasing. Another controller may know the end of a hold, and shorten that value.
+        if self.checkpoints_settling()
             && let Some(at) = limit.settles_at(self.uid())
         {
-            return Some(at);
+            let shortened = written.filter(|_| self.is_claim());
+            return Some(shortened.map_or(at, |remaining| at.min(now.tick.after(remaining))));
         }
-        let lease = limit.lease(self.uid());
-        let written = lease.and_then(|lease| lease.linger);
         // The time in the lease applies only if nothing else is known about the holder.
         let remaining = written.filter(|_| self.is_unresolved());
         let policy = limit.spec().map(|spec| spec.release);
@@ -94,6 +94,12 @@ impl Request {
             (_, None) => return None,
         };
         Some(self.presumed_since?.after(settle))
+    }
+
+    /// Returns `true` if the remaining settling time is written to the lease, for a next controller
+    /// that knows only the lease.
+    fn checkpoints_settling(&self) -> bool {
+        self.is_unresolved() || self.is_hold() && self.presence.is_gone()
     }
 
     /// Returns `true` if the kubelet rejected the pod, most likely before any container ran.
@@ -213,14 +219,11 @@ impl Request {
         if end == End::Presumed {
             self.presumed_since.get_or_insert(now);
         }
-        // The next controller will know only the lease, so the lease records the remaining time.
-        let is_deleted_hold =
-            self.presence.is_gone() && self.hold_settles_at(context.now).is_some();
         let (mut needs_proof, mut settles) = (false, false);
         for (key, limit, lease) in self.leases(context) {
             match self.release_time(end, limit, lease, context.now) {
                 ReleaseTime::Now(reason) => actions.push(self.release_action(key, lease, reason)),
-                ReleaseTime::At(at) if self.is_unresolved() || is_deleted_hold => {
+                ReleaseTime::At(at) if self.checkpoints_settling() => {
                     actions.push(Action::WakeAt(self.next_check(at, now)));
                     actions.push(Action::SettleUntil(key.clone(), at));
                 }

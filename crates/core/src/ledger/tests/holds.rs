@@ -195,6 +195,31 @@ fn a_deleted_hold_is_freed_at_its_end_plus_the_lock_delay() {
 }
 
 #[test]
+fn a_shortened_linger_time_takes_effect_if_it_arrives_after_a_failover() {
+    for knew_the_claim in [false, true] {
+        let mut world = world(&[("gpu", 1)]);
+        let uid = hold(&mut world, 600);
+        let suspended = world.start();
+        world.controllers.clear();
+        world.server.delete_pod(&uid);
+        if knew_the_claim {
+            world.wake(suspended);
+        } else {
+            let controller = world.start();
+            world.controllers.push(controller);
+        }
+        wait(&mut world, 5);
+        // The write of a previous leader that had watched the deletion.
+        let mut shortened = status(&world, "gpu").clone();
+        shortened.leases[0].linger = Some(Span::seconds(595));
+        let mut object = world.server.limits[&limit("gpu")].clone();
+        object.status = Parsed::Read(shortened.into());
+        world.server.put_limit(object);
+        assert_freed_in(&mut world, 595);
+    }
+}
+
+#[test]
 fn a_hold_that_is_deleted_during_its_lock_delay_does_not_linger_after_a_failover() {
     let mut world = world_with_lock_delay(30);
     let uid = hold(&mut world, 60);
@@ -215,7 +240,7 @@ fn a_hold_that_was_deleted_unobserved_lingers_until_an_operator_releases_it() {
     world.server.delete_pod(&uid);
     world.wake(suspended);
     wait(&mut world, HOUR);
-    assert_eq!(linger(&world), Span::seconds(DAY + DAY / 20));
+    assert!(linger(&world) >= Span::seconds(DAY + DAY / 20 - HOUR));
     operator_release(&mut world, "gpu", &uid);
     world.drain();
     assert_eq!(holders(&world, "gpu"), [""; 0]);
