@@ -6,6 +6,7 @@ mod memory_limit;
 mod webhook;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderValue, header};
@@ -219,10 +220,13 @@ fn init_logging(format: LogFormat) -> Result<(), CliError> {
     let filter = log::from_environment().map_err(|error| CliError::Usage(error.to_string()))?;
     let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let coloured = is_terminal && format == LogFormat::Text;
+    let guard = Arc::default();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(coloured)
-        .with_writer(move || log_writer::OneLine::new(std::io::stderr(), coloured));
+        .with_writer(move || {
+            log_writer::OneLine::new(std::io::stderr(), Arc::clone(&guard), coloured)
+        });
     match format {
         LogFormat::Text => logs.init(),
         LogFormat::Json => logs.json().init(),
