@@ -55,6 +55,14 @@ impl Stage {
             .without_scheduler()
             .without_controller_manager()
             .many_pods();
+        Self::start(options, definitions).await
+    }
+
+    /// Starts a control plane with these options and CRDs.
+    pub(super) async fn start(
+        options: Options,
+        definitions: impl IntoIterator<Item = CustomResourceDefinition>,
+    ) -> Result<Self> {
         let plane = ControlPlane::start(options).await?;
         let client = plane.client();
         let stage = Self { plane, client };

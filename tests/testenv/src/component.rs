@@ -6,6 +6,9 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+/// Requests per second, and burst, for the scheduler and the controller manager: enough never to throttle a test.
+const RAISED_CLIENT_RATE: u32 = 1_000;
+
 /// A process of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Component {
@@ -55,6 +58,8 @@ pub(crate) struct Layout {
     pub(crate) controller_manager_port: u16,
     pub(crate) scheduler_port: u16,
     pub(crate) emulated_version: Option<String>,
+    /// Whether the scheduler and the controller manager keep Kubernetes' default client rate limits.
+    pub(crate) default_client_rates: bool,
 }
 
 impl Layout {
@@ -162,11 +167,13 @@ impl Layout {
                 self.file("service-account.key")
             ),
             format!("--root-ca-file={}", self.file("ca.crt")),
-            "--kube-api-qps=500".into(),
-            "--kube-api-burst=1000".into(),
             "--profiling=false".into(),
             format!("--kubeconfig={kubeconfig}"),
         ];
+        if !self.default_client_rates {
+            flags.push(format!("--kube-api-qps={RAISED_CLIENT_RATE}"));
+            flags.push(format!("--kube-api-burst={RAISED_CLIENT_RATE}"));
+        }
         flags.extend(self.serving(self.controller_manager_port, &kubeconfig));
         flags.extend(self.emulation());
         flags
@@ -181,12 +188,16 @@ impl Layout {
         flags
     }
 
-    /// The scheduler's configuration: its client is not throttled, and a pod that did not fit is tried again soon.
+    /// Returns the scheduler's configuration, with a short backoff for pods that did not fit.
     pub(crate) fn scheduler_configuration(&self) -> String {
+        let rates = match self.default_client_rates {
+            true => String::new(),
+            false => format!("  qps: {RAISED_CLIENT_RATE}\n  burst: {RAISED_CLIENT_RATE}\n"),
+        };
         format!(
             "apiVersion: kubescheduler.config.k8s.io/v1\n\
              kind: KubeSchedulerConfiguration\n\
-             clientConnection:\n  kubeconfig: {}\n  qps: 500\n  burst: 1000\n\
+             clientConnection:\n  kubeconfig: {}\n{rates}\
              leaderElection:\n  leaderElect: false\n\
              podInitialBackoffSeconds: 1\npodMaxBackoffSeconds: 2\n",
             self.file("scheduler.kubeconfig")

@@ -13,6 +13,7 @@ pub struct Options {
     pub(super) apiserver_arguments: Vec<String>,
     pub(super) type_checks: bool,
     pub(super) heap: Heap,
+    pub(super) default_client_rates: bool,
 }
 
 impl Options {
@@ -59,6 +60,13 @@ impl Options {
     #[must_use]
     pub fn many_pods(mut self) -> Self {
         self.heap = Heap::Unbounded;
+        self
+    }
+
+    /// Keeps Kubernetes' default client rate limits for the scheduler and the controller manager, which tests raise.
+    #[must_use]
+    pub fn default_client_rates(mut self) -> Self {
+        self.default_client_rates = true;
         self
     }
 

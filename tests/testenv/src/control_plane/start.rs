@@ -42,6 +42,7 @@ impl ControlPlane {
             controller_manager_port: ports.take()?,
             scheduler_port: ports.take()?,
             emulated_version: options.emulated_version.clone(),
+            default_client_rates: options.default_client_rates,
         };
         let pki = Pki::create(directory.path())?;
         let admin = write_kubeconfigs(&layout, &pki).await?;

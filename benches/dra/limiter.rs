@@ -1,0 +1,156 @@
+//! The two contenders behind one interface: a pool of slots in a new namespace, and pods that request them.
+
+use std::fmt;
+
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaimTemplate, ResourceSlice};
+use kube::Api;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
+use serde_json::{Value, from_value, json};
+use sluice::api::names;
+use sluice_testenv::kubelet::RUN_FOR;
+
+use super::Result;
+use super::controller::Controller;
+use super::stage::{LIMIT, Stage, plain_pod};
+
+/// The `reserveAfterSeconds` of Sluice's limit.
+const RESERVE_AFTER_SECONDS: u32 = 5;
+
+/// A way to limit pods.
+#[derive(Clone, Copy)]
+pub(super) enum Tool {
+    Sluice,
+    Dra,
+}
+
+impl fmt::Display for Tool {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Sluice => "Sluice",
+            Self::Dra => "DRA",
+        })
+    }
+}
+
+/// A pool of slots. It grants nothing until [`Limiter::open`].
+pub(super) struct Limiter<'a> {
+    stage: &'a Stage,
+    slots: usize,
+    /// Also the name of the device class and of the resource slice.
+    pub(super) namespace: String,
+    /// `None` for DRA.
+    controller: Option<Controller>,
+}
+
+impl<'a> Limiter<'a> {
+    /// Creates a pool whose pods can request one slot or all of them.
+    pub(super) async fn create(stage: &'a Stage, tool: Tool, slots: usize) -> Result<Self> {
+        let namespace = stage.plane.namespace("pool").await?;
+        let controller = match tool {
+            Tool::Sluice => Some(create_limit(stage, &namespace).await?),
+            Tool::Dra => {
+                create_templates(stage, &namespace, slots).await?;
+                None
+            }
+        };
+        Ok(Self {
+            stage,
+            slots,
+            namespace,
+            controller,
+        })
+    }
+
+    /// Makes the slots available.
+    pub(super) async fn open(&self) -> Result<()> {
+        if self.controller.is_some() {
+            return self.stage.resize(&self.namespace, self.slots).await;
+        }
+        let devices = (0..self.slots).map(|slot| json!({"name": format!("slot-{slot}")}));
+        let slice: ResourceSlice = from_value(json!({
+            "metadata": {"name": self.namespace},
+            "spec": {
+                "driver": driver(&self.namespace), "allNodes": true, "devices": devices.collect::<Value>(),
+                "pool": {"name": "slots", "generation": 1, "resourceSliceCount": 1},
+            },
+        }))?;
+        let slices = Api::all(self.stage.client.clone());
+        slices.create(&PostParams::default(), &slice).await?;
+        Ok(())
+    }
+
+    /// Creates a pod that needs `slots` slots and runs for `run_for`, such as `500ms`.
+    pub(super) async fn create_pod(&self, name: &str, slots: usize, run_for: &str) -> Result<()> {
+        let mut pod = plain_pod();
+        pod["metadata"] = json!({"name": name, "annotations": {RUN_FOR: run_for}});
+        pod["spec"]["restartPolicy"] = "Never".into();
+        if self.controller.is_some() {
+            pod["metadata"]["annotations"][names::SLOTS] = format!("{LIMIT}={slots}").into();
+        } else {
+            let claim = json!({"name": "slots", "resourceClaimTemplateName": template(slots)});
+            pod["spec"]["resourceClaims"] = json!([claim]);
+        }
+        let pod: Pod = from_value(pod)?;
+        let pods = self.stage.pods(&self.namespace);
+        pods.create(&PostParams::default(), &pod).await?;
+        Ok(())
+    }
+
+    /// Deletes the pods and the devices, so that they cost later rounds nothing.
+    pub(super) async fn remove(self) -> Result<()> {
+        let (pods, now) = (
+            self.stage.pods(&self.namespace),
+            DeleteParams::default().grace_period(0),
+        );
+        pods.delete_collection(&now, &ListParams::default()).await?;
+        match self.controller {
+            Some(controller) => controller.kill().await,
+            None => {
+                let slices = Api::<ResourceSlice>::all(self.stage.client.clone());
+                slices.delete(&self.namespace, &now).await?;
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Starts a controller with events enabled, as the chart does, and creates a limit without slots.
+async fn create_limit(stage: &Stage, namespace: &str) -> Result<Controller> {
+    let controller = Controller::start(stage, namespace, true).await?;
+    stage.create_limit(namespace, 0).await?;
+    let patch = Patch::Merge(json!({"spec": {"reserveAfterSeconds": RESERVE_AFTER_SECONDS}}));
+    let limits = stage.limits(namespace);
+    limits.patch(LIMIT, &PatchParams::default(), &patch).await?;
+    Ok(controller)
+}
+
+/// Creates a device class, and claim templates for one device and for all of them.
+async fn create_templates(stage: &Stage, namespace: &str, slots: usize) -> Result<()> {
+    let expression = format!("device.driver == '{}'", driver(namespace));
+    let class: DeviceClass = from_value(json!({
+        "metadata": {"name": namespace},
+        "spec": {"selectors": [{"cel": {"expression": expression}}]},
+    }))?;
+    let classes = Api::all(stage.client.clone());
+    classes.create(&PostParams::default(), &class).await?;
+    let templates = Api::namespaced(stage.client.clone(), namespace);
+    for count in std::collections::BTreeSet::from([1, slots]) {
+        let request =
+            json!({"name": "slots", "exactly": {"deviceClassName": namespace, "count": count}});
+        let template: ResourceClaimTemplate = from_value(json!({
+            "metadata": {"name": template(count)},
+            "spec": {"spec": {"devices": {"requests": [request]}}},
+        }))?;
+        templates.create(&PostParams::default(), &template).await?;
+    }
+    Ok(())
+}
+
+fn driver(namespace: &str) -> String {
+    format!("{namespace}.example.com")
+}
+
+fn template(slots: usize) -> String {
+    format!("slots-{slots}")
+}
