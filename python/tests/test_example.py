@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 import sluice
+from conftest import SOON, Stage, until
 from sluice._options import Options
 
 
@@ -22,10 +23,50 @@ def test_the_tour(capsys: pytest.CaptureFixture[str]) -> None:
     assert lines[3:] == ["HELLO 3 deployed for 42 elected done", "later"]
 
 
-def test_the_recipe_for_a_laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def run_recipe(heading: str, **names: object) -> None:
+    """Runs the Python block under a heading of docs/recipes.md, with these global names."""
     page = (Path(__file__).parents[2] / "docs/recipes.md").read_text()
-    program = tmp_path / "program.py"
-    program.write_text(page.split("```python\n")[1].split("```")[0])
+    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    exec(section.split("```python\n")[1].split("```")[0], names)
+
+
+def test_the_recipe_for_skipping_a_run(stage: Stage, client: sluice.Client, capsys: pytest.CaptureFixture[str]) -> None:
+    heading = "Skip a run while the previous one is running"
+    stage.create({}, ("sync",))
+    previous = stage.client().lock("sync", timeout=SOON)
+
+    def sync_orders() -> None:
+        assert not previous.acquire(blocking=False)
+        raise RuntimeError("the run failed")
+
+    with previous:
+        run_recipe(heading, sluice=sluice, sync_orders=sync_orders)
+    assert capsys.readouterr().out == "skipped\n"
+    # An idle claim is retained for a few seconds.
+    until(client, "lock/sync", held=0, waiting=0)
+    with pytest.raises(RuntimeError, match="the run failed"):
+        run_recipe(heading, sluice=sluice, sync_orders=sync_orders)
+    assert capsys.readouterr().out == ""
+    with previous:
+        pass
+
+
+def test_the_recipe_for_a_lock_per_partition(stage: Stage, client: sluice.Client) -> None:
+    stage.create({})
+    other = stage.client()
+    loaded = []
+
+    def load_partition(day: str) -> None:
+        assert not other.lock(f"orders/{day}", create=True).acquire(blocking=False)
+        with other.lock("orders/2026-03-02", create=True, timeout=SOON):
+            loaded.append(day)
+
+    heading = "Lock a branch, table or partition by name"
+    run_recipe(heading, sluice=sluice, day="2026-03-01", load_partition=load_partition)
+    assert loaded == ["2026-03-01"]
+
+
+def test_the_recipe_for_a_laptop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     held = []
 
@@ -34,7 +75,7 @@ def test_the_recipe_for_a_laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         held.append(limit and limit.held)
 
     former = sluice.client()
-    runpy.run_path(str(program), {"simulate": simulate})
+    run_recipe("Develop on a laptop without a cluster", simulate=simulate)
     sluice.use(former)
     assert held == [1]
 

@@ -1,68 +1,74 @@
-//! Runs the commands in docs/recipes.md verbatim, and checks that each succeeds and behaves as
-//! documented.
+//! Runs the commands and applies the manifests in docs/recipes.md, and checks that they behave as
+//! documented. `python/tests/test_example.py` runs the page's Python blocks.
 
-use serde_json::Value;
+mod deployments;
+mod locks;
+mod pods;
+mod reader;
+
 use sluice::api::names;
-use sluice::client::OnDemandLock;
 
-use crate::support::{Shell, World, commands, text_of};
+use self::reader::{PAGE, Reader, Recipe};
+use crate::support::{World, text_of};
 
-const PAGE: &str = "docs/recipes.md";
+/// The headings of the recipes that have a dedicated test.
+const DEDICATED: [&str; 7] = [
+    deployments::CI,
+    deployments::FREEZE,
+    locks::BRANCH,
+    locks::MIGRATE,
+    locks::SKIP,
+    pods::PACE,
+    pods::PRIORITY,
+];
 /// The pod of the CronJob, as the page names it.
 const REPORT: &str = "shop-report-x7k2p";
-/// What some commands print. Programs print which tokens they got.
-const PRINTED: [(&str, &str); 5] = [
+/// Command prefixes and their expected output. The mock programs print their fencing tokens.
+const PRINTED: [(&str, &str); 4] = [
     ("sluice lock shop", "shop="),
     ("sluice holders", REPORT),
-    ("sluice lock --create", "sha256:"),
     ("sluice run --slots", "exports:acme="),
     ("sluice run --kubeconfig", "matlab="),
 ];
 
-/// The only manifest of the page.
-fn cron_job() -> Value {
-    let page = text_of(PAGE);
-    let (_, manifest) = page.split_once("```yaml\n").unwrap();
-    serde_yaml::from_str(manifest.split("```").next().unwrap()).unwrap()
-}
-
 #[tokio::test]
-async fn the_recipes_are_typed_as_they_stand() {
+async fn remaining_recipes_work_as_documented() {
     let world = World::new("cli-recipes").await;
-    let shell = Shell::open(world.plane(), world.namespace()).await;
-    for program in ["helm", "deploy-preview", "export-reports", "simulate"] {
-        shell.install(program, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
+    let reader = Reader::open(&world).await;
+    for program in ["helm", "export-reports", "simulate"] {
+        reader.install(program, "echo $SLUICE_TOKENS $SLUICE_LOCK_TOKENS");
     }
     for team in ["team-a", "team-b"] {
-        shell.run(&format!("kubectl create namespace {team}")).await;
+        let create = format!("kubectl create namespace {team}");
+        reader.run(&create).await;
     }
-    let cron_job = cron_job();
+    let [cron_job] = Recipe::named("Keep a CronJob and a deployment from overlapping").manifests();
     assert!(world.may_create(cron_job.clone()).await);
-    let template = &cron_job["spec"]["jobTemplate"]["spec"]["template"];
-    let locks = template["metadata"]["annotations"][names::LOCKS].as_str();
+    let metadata = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["metadata"];
+    let locks = metadata["annotations"][names::LOCKS].as_str().unwrap();
 
-    let mut seen = 0;
-    for line in commands(PAGE) {
+    let page = text_of(PAGE);
+    let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
+    let remaining = headings.filter(|it| !DEDICATED.contains(it));
+    let mut checked = 0;
+    for line in remaining.flat_map(|it| Recipe::named(it).lines()) {
         if line.starts_with("sluice holders") || line.starts_with("sluice release") {
-            world.pod(REPORT).locks(locks.unwrap()).create().await;
+            world.pod(REPORT).locks(locks).create().await;
             world.running(REPORT).await;
         } else if line.contains("--kubeconfig") {
-            // There is no other one any more.
-            shell.run("mv ~/config ~/licences.yaml").await;
+            // Without a default kubeconfig, the command can succeed only by using the option.
+            reader.run("mv ~/config ~/licences.yaml").await;
         }
-        let printed = shell.run(&format!("BRANCH=feature/ABC_12; {line}")).await;
+        let printed = reader.run(&line).await;
         if line.contains(REPORT) {
             world.lock_holders("shop", []).await;
         }
-        for (_, said) in PRINTED.iter().filter(|it| line.starts_with(it.0)) {
-            assert!(printed.contains(said), "{line}: {printed}");
-            seen += 1;
+        for (_, expected) in PRINTED.iter().filter(|it| line.starts_with(it.0)) {
+            assert!(printed.contains(expected), "{line}: {printed}");
+            checked += 1;
         }
     }
-    assert_eq!(seen, PRINTED.len());
-    let branch = OnDemandLock::new("deploy-feature/ABC_12").key().unwrap();
-    let branch = world.lock_now(&branch.replace(':', "--")).await;
-    assert_eq!(branch.spec()["idleSeconds"], 3_600);
+    assert_eq!(checked, PRINTED.len());
     let limit = world.limit_now("matlab").await;
     assert_eq!(limit.spec()["sharing"], "Fair");
     assert_eq!(limit.spec()["allowedNamespaces"]["from"], "Selector");

@@ -1,0 +1,103 @@
+//! Tests the recipes for CI pipelines and deploy freezes.
+
+use super::reader::{Reader, Recipe};
+use crate::cli::hold::ends_in_hours;
+use crate::support::World;
+
+pub(super) const CI: &str = "Lock a deployment in GitHub Actions or GitLab CI";
+pub(super) const FREEZE: &str = "Freeze deployments";
+
+/// Creates the lock, and returns the scripts of the GitHub and the GitLab job, with the environment
+/// that their runners would set. Both jobs have only the claimer role.
+async fn set_up_jobs(reader: &Reader<'_>) -> [String; 2] {
+    reader.install_blocking("deploy");
+    let recipe = Recipe::named(CI);
+    let [create] = recipe.commands();
+    reader.run(&create).await;
+    let kubeconfig = reader.claimer("ci").await;
+    let [github, gitlab] = recipe.manifests();
+
+    let step = &github["jobs"]["deploy"]["steps"][0];
+    assert_eq!(step["env"]["CONFIG"], "${{ secrets.KUBECONFIG }}");
+    let github = format!(
+        "set -e; unset KUBECONFIG; CONFIG=$(cat '{kubeconfig}')\n\
+         export CONFIG RUNNER_TEMP=\"$HOME\" GITHUB_RUN_ID=41\n{}",
+        step["run"].as_str().unwrap()
+    );
+    let lines: Vec<String> = serde_json::from_value(gitlab["deploy"]["script"].clone()).unwrap();
+    let gitlab = format!(
+        "set -e; export KUBECONFIG='{kubeconfig}' CI_JOB_ID=42\n{}",
+        lines.join("\n")
+    );
+    [github, gitlab]
+}
+
+#[tokio::test]
+async fn github_and_gitlab_jobs_deploy_in_turn() {
+    let world = World::new("cli-recipe-ci").await;
+    let reader = Reader::open(&world).await;
+    let [github, gitlab] = set_up_jobs(&reader).await;
+    tokio::join!(
+        reader.run_as("github", &github),
+        async {
+            reader.started("github").await;
+            reader.run_as("gitlab", &gitlab).await;
+        },
+        async {
+            reader.started("github").await;
+            reader.queued(1).await;
+            let holders = reader.run("sluice holders lock/production").await;
+            assert!(holders.contains("github-41"), "{holders}");
+            reader.unblock().await;
+        }
+    );
+    let in_turn = ["start github", "end github", "start gitlab", "end gitlab"];
+    assert_eq!(reader.log().await, in_turn);
+
+    for job in [github, gitlab] {
+        assert_eq!(reader.exit_code(&format!("export CODE=3\n{job}")).await, 3);
+    }
+    world.lock_holders("production", []).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn freeze_delays_new_deployments_until_it_is_lifted() {
+    let world = World::new("cli-recipe-freeze").await;
+    let reader = Reader::open(&world).await;
+    let [_, job] = set_up_jobs(&reader).await;
+    let [pause, resume, hold, release] = Recipe::named(FREEZE).commands();
+    let waits_for = async |name: &str, lift: &str| {
+        tokio::join!(reader.run_as(name, &job), async {
+            reader.queued(1).await;
+            assert!(!reader.log().await.contains(&format!("start {name}")));
+            reader.run(lift).await;
+        });
+        assert_eq!(reader.log().await.pop(), Some(format!("end {name}")));
+    };
+
+    tokio::join!(reader.run_as("running", &job), async {
+        reader.started("running").await;
+        reader.run(&pause).await;
+        // The next claim must not reach the controller before the pause does.
+        let generation = world
+            .lock_now("production")
+            .await
+            .object()
+            .metadata
+            .generation;
+        world
+            .lock_is("production", "paused", |it| {
+                Some(it.number("observedGeneration")) == generation
+            })
+            .await;
+        reader.unblock().await;
+    });
+    assert_eq!(reader.log().await, ["start running", "end running"]);
+    waits_for("paused", &resume).await;
+
+    reader.run(&hold).await;
+    ends_in_hours(&world, "freeze", 12).await;
+    waits_for("held", &release).await;
+    world.finish().await;
+}
