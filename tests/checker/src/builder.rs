@@ -190,10 +190,11 @@ impl Script {
             }),
             // The pod garbage collector changes only the phase: the container is still reported as running.
             ["fail", name] => self.edit(name, |pod| pod["status"]["phase"] = json!("Failed")),
-            ["linger", name, seconds] => self.edit(name, |limit| {
-                let status = &mut limit["status"];
-                status["leases"][0]["lingerSeconds"] = seconds.parse().unwrap();
-            }),
+            ["linger", name, seconds] => {
+                let (_, limit) = self.objects.get_mut(name).unwrap();
+                limit["status"]["leases"][0]["lingerSeconds"] = seconds.parse().unwrap();
+                self.write_status(name, &[]);
+            }
             ["ungate", name] => self.edit(name, open_gate),
             ["release", name, holder] => {
                 let released = format!("other, {}", self.uid(holder));
