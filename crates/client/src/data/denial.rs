@@ -29,6 +29,8 @@ pub enum Denial {
     },
     /// A ResourceQuota of the namespace allows no more objects.
     Quota,
+    /// A ResourceQuota is so new that the cluster has not calculated its usage yet.
+    QuotaPending,
     /// The namespace is being deleted.
     NamespaceTerminating,
     /// The claim is bound to a pod that did not send the request.
@@ -50,8 +52,10 @@ impl Denial {
                 false => Self::Policy,
             };
         }
-        if has("exceeded quota: ") || has("status unknown for quota: ") {
+        if has("exceeded quota: ") {
             Self::Quota
+        } else if has("status unknown for quota: ") {
+            Self::QuotaPending
         } else if has("because it is being terminated") {
             Self::NamespaceTerminating
         } else if message.ends_with("Unauthorized") || has(r#"User "system:anonymous" cannot"#) {
@@ -101,6 +105,7 @@ impl Denial {
             Self::Quota => {
                 "wait until the namespace has fewer such objects, or ask a cluster administrator to raise its ResourceQuota"
             }
+            Self::QuotaPending => "retry in a minute, when the quota's usage has been calculated",
             Self::NamespaceTerminating => "use another namespace",
             Self::PodBinding => {
                 "run in that pod with its mounted token, or do not bind the claim to a pod"
@@ -133,6 +138,7 @@ mod tests {
             (rbac("get", "pods", ""), Some("this permission")),
             ("Unauthorized".to_owned(), Some("log in again")),
             ("exceeded quota: q".to_owned(), Some("ResourceQuota")),
+            ("status unknown for quota: q".to_owned(), Some("retry")),
             (
                 "unable to create new content in namespace n because it is being terminated"
                     .to_owned(),
