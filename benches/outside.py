@@ -223,7 +223,20 @@ def measure(database: Database, namespace: str, slots: int) -> None:
     reporter = None
     if reports:
         query = "select 'people', count(*) from pg_stat_activity where usename = 'people'"
-        command = ["sluice", "report", "database", "-n", namespace, "--every", "1s", "--", "psql", "-XAtF ", "-c", query]
+        command = [
+            "sluice",
+            "report",
+            "database",
+            "-n",
+            namespace,
+            "--every",
+            "1s",
+            "--",
+            "psql",
+            "-XAtF ",
+            "-c",
+            query,
+        ]
         reporter = subprocess.Popen(command, env=database.environment, stdout=subprocess.DEVNULL)
         time.sleep(3)
     for number in range(JOBS):

@@ -9,6 +9,9 @@ use crate::cli::output::format::{self, Time};
 use crate::cli::output::table::{Cell, Table, printable};
 use crate::ledger::Micros;
 
+/// A column's heading, whether it is displayed, and its cell in a row.
+type Column<'a> = (&'a str, bool, &'a dyn Fn(&Row<'_>) -> String);
+
 /// Maximum number of gaps, and of limits with unknown holders, that are listed.
 const LISTED_MAX: usize = 5;
 
@@ -45,7 +48,7 @@ fn leases(view: &View<'_>, zone: &TimeZone) -> String {
         false => format!("{:.0}", local(time).time()),
     };
     // Most histories need few of the optional columns, and can have many rows.
-    let columns: [(&str, bool, &dyn Fn(&Row<'_>) -> String); 11] = [
+    let columns: [Column<'_>; 11] = [
         ("LIMIT", view.limits.len() > 1, &|row| row.limit.to_string()),
         (
             "NAMESPACE",
