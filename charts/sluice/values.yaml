@@ -89,7 +89,7 @@ controller:
   # network). webhook.port, metrics.port and controller.healthPort must be free on the nodes, and each replica needs a
   # separate node.
   hostNetwork: false
-  # -- Requests and limits. 256 Mi is enough for 10,000 waiting pods. Memory without a unit is in bytes.
+  # -- Requests and limits. The memory limit bounds the queue (see maxRequestsPerNamespace). Memory without a unit is in bytes.
   resources:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {memory: 256Mi}

@@ -199,7 +199,7 @@ mod tests {
                 let is_documented = document.contains(&format!("`{setting}`"));
                 assert!(
                     is_documented,
-                    "docs/operations.md, \"Settings that are dropped\", lacks `{setting}`"
+                    "docs/operations.md, \"Rollback\", lacks `{setting}`"
                 );
             }
         }

@@ -93,7 +93,7 @@ async fn cluster_wide_rights_are_exactly_these() {
 #[test]
 fn the_table_in_security_md_is_complete() {
     let text = include_str!("../../../SECURITY.md");
-    let (_, section) = text.split_once("## Rights of the controller").unwrap();
+    let (_, section) = text.split_once("## Permissions of the controller").unwrap();
     let (section, _) = section.split_once("\n## ").unwrap();
     let mut documented = BTreeSet::new();
     for line in section.lines() {
