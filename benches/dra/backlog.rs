@@ -14,7 +14,6 @@ use super::stage::Stage;
 
 /// Pods and slots.
 const SIZES: [(usize, usize); 2] = [(40, 1), (300, 10)];
-const ROUNDS: usize = 3;
 /// The kinds whose writes are counted.
 const RESOURCES: &[&str] = &["pods", "events", "concurrencylimits", "resourceclaims"];
 
@@ -30,12 +29,13 @@ struct Round {
 pub(super) async fn compare(
     stage: &Stage,
     rates: &str,
+    rounds: usize,
     goal: Goal,
     report: &mut Report,
 ) -> Result<()> {
     for (pods, slots) in SIZES {
         let (mut sluice, mut dra) = (Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
+        for _ in 0..rounds {
             sluice.push(round(stage, Tool::Sluice, pods, slots).await?);
             dra.push(round(stage, Tool::Dra, pods, slots).await?);
         }
@@ -45,7 +45,7 @@ pub(super) async fn compare(
             (Tool::Sluice, &sluice, Goal::AtMost(0.0)),
             (Tool::Dra, &dra, Goal::None),
         ] {
-            report.note(&format!("{tool}"), throughput(rounds), "pods/s");
+            report.note(&tool.to_string(), throughput(rounds), "pods/s");
             let writes = median(rounds.iter().map(|it| it.writes_per_pod));
             report.note(&format!("{tool}, writes per pod"), writes, "");
             let worst = rounds.iter().map(|it| it.out_of_turn).max().unwrap_or(0);
@@ -61,7 +61,7 @@ pub(super) async fn compare(
 async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<Round> {
     let limiter = Limiter::create(stage, tool, slots).await?;
     let mut bindings = Bindings::watch(stage, &limiter.namespace);
-    let before = stage.quiet(RESOURCES).await?;
+    let before = stage.writes(RESOURCES).await?;
     let names: Vec<String> = (0..pods).map(|number| format!("pod-{number:04}")).collect();
     for name in &names {
         limiter.create_pod(name, 1, "0s").await?;

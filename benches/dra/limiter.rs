@@ -11,9 +11,11 @@ use sluice::api::names;
 use sluice_testenv::kubelet::RUN_FOR;
 
 use super::Result;
-use super::controller::Controller;
+use super::controller::{Controller, binary};
 use super::stage::{LIMIT, Stage, plain_pod};
 
+/// The only user that the admission policies allow to write a limit's status.
+const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
 /// The `reserveAfterSeconds` of Sluice's limit.
 const RESERVE_AFTER_SECONDS: u32 = 5;
 
@@ -117,7 +119,13 @@ impl<'a> Limiter<'a> {
 
 /// Starts a controller with events enabled, as the chart does, and creates a limit without slots.
 async fn create_limit(stage: &Stage, namespace: &str) -> Result<Controller> {
-    let controller = Controller::start(stage, namespace, true).await?;
+    let kubeconfig = stage
+        .plane
+        .kubeconfig_as(CONTROLLER_USER, &["system:masters"])?;
+    let environment = [("KUBECONFIG", &*kubeconfig.to_string_lossy())];
+    let flags = ["--events=true", "--leader-elect=false"];
+    let controller = Controller::launch_binary(&binary(), stage, namespace, &flags, &environment)?;
+    controller.ready().await?;
     stage.create_limit(namespace, 0).await?;
     let patch = Patch::Merge(json!({"spec": {"reserveAfterSeconds": RESERVE_AFTER_SECONDS}}));
     let limits = stage.limits(namespace);

@@ -45,19 +45,23 @@ async fn main() -> ExitCode {
 async fn run() -> Result<()> {
     let policies = policies::render().await?;
     let mut report = Report::default();
-    let raised = Options::default().many_pods();
-    for (rates, options, goal) in [
-        ("raised rates", raised.clone(), Goal::AtLeast(2.0)),
-        ("default rates", raised.default_client_rates(), Goal::None),
-    ] {
-        let stage = Stage::start(options, sluice::api::all_crds()).await?;
-        println!("logs: {}", stage.directory().display());
-        let names = ["node-1", "node-2", "node-3"];
-        let _nodes = FakeNodes::start(&stage.plane, &names, NodeOptions::default()).await?;
-        policies::set(&stage, "default", &policies, true).await?;
-        backlog::compare(&stage, rates, goal, &mut report).await?;
-        starvation::compare(&stage, rates, &mut report).await?;
-    }
+    let (stage, nodes) = start(Options::default(), &policies).await?;
+    backlog::compare(&stage, "raised rates", 3, Goal::AtLeast(2.0), &mut report).await?;
+    starvation::compare(&stage, "raised rates", &mut report).await?;
+    drop((nodes, stage));
+    // One round is enough here, because the rate limits determine DRA's throughput.
+    let (stage, _nodes) = start(Options::default().default_client_rates(), &policies).await?;
+    backlog::compare(&stage, "default rates", 1, Goal::None, &mut report).await?;
     report.print();
     Ok(())
+}
+
+/// Starts a control plane with three nodes and the admission policies.
+async fn start(options: Options, policies: &str) -> Result<(Stage, FakeNodes)> {
+    let stage = Stage::start(options.many_pods(), sluice::api::all_crds()).await?;
+    println!("logs: {}", stage.directory().display());
+    let names = ["node-1", "node-2", "node-3"];
+    let nodes = FakeNodes::start(&stage.plane, &names, NodeOptions::default()).await?;
+    policies::set(&stage, "default", policies, true).await?;
+    Ok((stage, nodes))
 }
