@@ -1,4 +1,4 @@
-"""The README's "Try it" and docs/quick-start.md."""
+"""The README's "Install" and docs/quick-start.md."""
 
 import subprocess
 
