@@ -1,9 +1,9 @@
-"""A database with 100 connections that Jobs share with other programs: who is refused, and how much of it is used?
+"""A database with 100 connections that Jobs share with other clients: measures rejections and utilization.
 
     python benches/outside.py [SLOTS]    # by default 80, with reports; 25 for a fixed safe number without them
 
 `pgbench` is the other user, with 10 to 70 connections. It takes up to 15 more while a pod runs, which SLOTS has to
-leave free: with 87 slots it is refused sometimes, the pods never. 200 pods of five connections each wait for a limit.
+leave free: with 87 slots it is sometimes rejected, the pods never. 200 pods of five connections each wait for a limit.
 The nodes of the test control plane start no processes, so this script opens the connections of each running pod, as
 another user.
 
@@ -30,12 +30,12 @@ from pathlib import Path
 from typing import Any
 
 CONNECTIONS = 100
-# PostgreSQL keeps three of them for its superuser.
+# PostgreSQL reserves three of them for its superuser.
 USABLE = CONNECTIONS - 3
 EACH = 5
 JOBS = 200
 HOLDS = 5.0
-# A pod ends so much later than its connections.
+# Seconds between closing a pod's connections and its termination.
 MARGIN = 0.5
 OUTSIDE = (10, 70)
 STEP_EVERY = 2.0
@@ -74,7 +74,7 @@ class Database:
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL, cwd=self.folder, user=user, group=group)
 
     def connect(self, user: str) -> socket.socket | None:
-        """Opens a connection as a client does. `None`: the server has refused it."""
+        """Opens a connection as a client does. Returns `None` if the server rejects it."""
         client = socket.socket(socket.AF_UNIX)
         start = (196608).to_bytes(4, "big") + f"user\0{user}\0database\0postgres\0\0".encode()
         with contextlib.suppress(ConnectionError):
@@ -86,7 +86,7 @@ class Database:
         return None
 
     def used(self) -> int:
-        """How many connections other users than the superuser have."""
+        """Returns the number of connections, excluding the superuser's."""
         query = "select count(*) from pg_stat_activity where usename in ('jobs', 'people')"
         command = ["psql", "-Atc", query]
         return int(subprocess.run(command, env=self.environment, check=True, capture_output=True).stdout)
@@ -95,22 +95,22 @@ class Database:
         self.run("pg_ctl", "-D", f"{self.folder}/data", "-m", "immediate", "stop")
 
 
-class People:
-    """Programs beside the cluster: their number of connections rises and falls between two bounds."""
+class ExternalClients:
+    """Clients outside the cluster, whose number of connections rises and falls between two bounds."""
 
     def __init__(self, database: Database) -> None:
         self.database = database
-        self.refused = 0
+        self.rejected = 0
         self.running: list[subprocess.Popen[bytes]] = []
-        self.ends = threading.Event()
+        self.stopped = threading.Event()
         self.thread = threading.Thread(target=self.move)
         self.thread.start()
 
     def move(self) -> None:
         least, most = (bound // EACH for bound in OUTSIDE)
         grows = True
-        while not self.ends.wait(STEP_EVERY if len(self.running) >= least else 0):
-            self.refused += EACH * sum(it.poll() is not None for it in self.running)
+        while not self.stopped.wait(STEP_EVERY if len(self.running) >= least else 0):
+            self.rejected += EACH * sum(it.poll() is not None for it in self.running)
             self.running = [it for it in self.running if it.poll() is None]
             grows = len(self.running) < most if grows else len(self.running) <= least
             if grows:
@@ -124,7 +124,7 @@ class People:
                 last.wait()
 
     def stop(self) -> None:
-        self.ends.set()
+        self.stopped.set()
         self.thread.join()
         for program in self.running:
             program.kill()
@@ -134,9 +134,9 @@ class People:
 def call(method: str, path: str, body: dict[str, Any], kind: str = "application/json") -> dict[str, Any]:
     connection = http.client.HTTPConnection("127.0.0.1", API)
     connection.request(method, path, json.dumps(body), {"Content-Type": kind})
-    answer = connection.getresponse()
-    found: dict[str, Any] = json.loads(answer.read())
-    if answer.status >= 300:
+    response = connection.getresponse()
+    found: dict[str, Any] = json.loads(response.read())
+    if response.status >= 300:
         raise SystemExit(f"{method} {path}: {found.get('message')}")
     return found
 
@@ -145,18 +145,18 @@ def pods(namespace: str) -> Iterator[dict[str, Any]]:
     """Each version of each pod of a namespace."""
     connection = http.client.HTTPConnection("127.0.0.1", API)
     connection.request("GET", f"/api/v1/namespaces/{namespace}/pods?watch=true")
-    answer = connection.getresponse()
-    while line := answer.readline():
+    response = connection.getresponse()
+    while line := response.readline():
         yield json.loads(line)["object"]
 
 
 class Jobs:
-    """Pods that need connections. Those of each pod are opened when it runs, and closed before it ends."""
+    """Pods that need connections. Those of each pod are opened when it runs, and closed before it terminates."""
 
     def __init__(self, database: Database, namespace: str) -> None:
         self.database = database
         self.begun: set[str] = set()
-        self.refused = 0
+        self.rejected = 0
         self.done = threading.Semaphore(0)
         self.lock = threading.Lock()
         self.opened: dict[str, float] = {}
@@ -175,7 +175,7 @@ class Jobs:
         connections = [self.database.connect("jobs") for _ in range(EACH)]
         held = [it for it in connections if it]
         with self.lock:
-            self.refused += len(held) < EACH
+            self.rejected += len(held) < EACH
         time.sleep(HOLDS)
         for connection in held:
             connection.close()
@@ -219,7 +219,7 @@ def measure(database: Database, namespace: str, slots: int) -> None:
     spec = {"slots": slots, "order": "Strict"}
     limit = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ConcurrencyLimit", "metadata": {"name": "database"}}
     call("POST", LIMITS.format(namespace), {**limit, "spec": spec})
-    people, jobs = People(database), Jobs(database, namespace)
+    external, jobs = ExternalClients(database), Jobs(database, namespace)
     reporter = None
     if reports:
         query = "select 'people', count(*) from pg_stat_activity where usename = 'people'"
@@ -250,10 +250,10 @@ def measure(database: Database, namespace: str, slots: int) -> None:
     if reporter:
         reporter.terminate()
         reporter.wait()
-    people.stop()
+    external.stop()
     share = statistics.mean(used) / USABLE
     print(f"slots {slots}, reports: {'yes' if reports else 'no'}")
-    print(f"  Jobs refused: {jobs.refused} of {JOBS}; connections of pgbench refused: {people.refused}")
+    print(f"  Jobs rejected: {jobs.rejected} of {JOBS}; pgbench connections rejected: {external.rejected}")
     print(f"  used while Jobs wait: {share:.0%} of {USABLE} connections")
     if reports:
         print(f"  from a report to the next open gate, median: {handed_over(namespace, jobs):.0f} ms")

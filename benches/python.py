@@ -1,12 +1,12 @@
-"""Cycles of acquire and release from Python, against the same cycle of the Rust SDK in the same run.
+"""Acquire/release cycles from Python, against the same cycle of the Rust SDK in the same run.
 
     pip install ./python prefect
     python benches/python.py            # limits inside the process
     python benches/python.py cluster    # the ambient cluster
     python benches/python.py prefect    # also Prefect's own function, on the server that it starts by default
 
-Rounds of all kinds are interleaved, so that other programs on the machine slow all kinds alike. The output shows
-processor time, because nothing here waits, and the ratio of medians.
+Rounds of all kinds are interleaved, so that other processes on the machine slow all kinds equally. The output shows
+CPU time, because nothing here waits, and the ratio of medians.
 """
 
 from __future__ import annotations
@@ -35,29 +35,29 @@ SEMAPHORE = threading.Semaphore(SLOTS)
 
 
 def seconds(function: Callable[[], None]) -> float:
-    """How much processor time it takes."""
+    """Returns the CPU time that the function uses."""
     begun = time.process_time()
     function()
     return time.process_time() - begun
 
 
-def rusts_own() -> None:
+def rust_sdk() -> None:
     _sluice._cycles(CYCLES)
 
 
-def made_once() -> None:
+def created_once() -> None:
     for _ in range(CYCLES):
         with GPU:
             pass
 
 
-def made_each_time() -> None:
+def created_each_time() -> None:
     for _ in range(CYCLES):
         with sluice.concurrency("gpu"):
             pass
 
 
-def pythons_own() -> None:
+def threading_semaphore() -> None:
     for _ in range(CYCLES):
         with SEMAPHORE:
             pass
@@ -78,19 +78,19 @@ def tasks(entered: sluice.Request | asyncio.Semaphore) -> Callable[[], None]:
 
 
 KINDS: dict[str, tuple[Callable[[], float], float | None]] = {
-    "with GPU": (lambda: seconds(made_once), 1.25),
-    'with sluice.concurrency("gpu")': (lambda: seconds(made_each_time), 1.4),
+    "with GPU": (lambda: seconds(created_once), 1.25),
+    'with sluice.concurrency("gpu")': (lambda: seconds(created_each_time), 1.4),
     "async with GPU, 50 tasks": (lambda: seconds(tasks(GPU)), 1.6),
-    "threading.Semaphore": (lambda: seconds(pythons_own), None),
+    "threading.Semaphore": (lambda: seconds(threading_semaphore), None),
     "asyncio.Semaphore, 50 tasks": (lambda: seconds(tasks(asyncio.Semaphore(SLOTS))), None),
 }
 
 
-def prefects_own() -> float:
-    """Microseconds of a cycle of Prefect, with a server that is as new as after its installation."""
+def prefect_cycle() -> float:
+    """Returns the microseconds per Prefect cycle, on a freshly installed server."""
     home = tempfile.mkdtemp(prefix="prefect-")
     os.environ["PREFECT_HOME"] = home
-    # Prefect's own threads write there until the end.
+    # Prefect's own threads write there until the process exits.
     atexit.register(shutil.rmtree, home, ignore_errors=True)
     from prefect.client.orchestration import get_client
     from prefect.client.schemas.actions import GlobalConcurrencyLimitCreate
@@ -110,7 +110,7 @@ def prefects_own() -> float:
 
 def main(arguments: list[str]) -> None:
     if "cluster" in arguments:
-        # From the second acquisition on, the program keeps its slots, as any program does that acquires often.
+        # From the second acquisition on, the client pools its slots, like any client that acquires often.
         with sluice.concurrency("gpu", create=SLOTS):
             pass
     else:
@@ -118,7 +118,7 @@ def main(arguments: list[str]) -> None:
     _sluice._cycles(CYCLES)
     times: dict[str, list[float]] = {kind: [] for kind in ["Rust", *KINDS]}
     for _ in range(ROUNDS):
-        times["Rust"].append(seconds(rusts_own))
+        times["Rust"].append(seconds(rust_sdk))
         for kind, (measure, _) in KINDS.items():
             times[kind].append(measure())
     rust = statistics.median(times["Rust"])
@@ -128,7 +128,7 @@ def main(arguments: list[str]) -> None:
         verdict = f" <= {goal}: {'reached' if middle / rust <= goal else 'MISSED'}" if goal else ""
         print(f"{kind:32} {middle / CYCLES * 1e6:8.2f} µs {middle / rust:8.2f}{verdict}")
     if "prefect" in arguments:
-        own = prefects_own()
+        own = prefect_cycle()
         print(f"{'Prefect, concurrency':32} {own:8.0f} µs {own / rust * CYCLES / 1e6:8.0f}")
 
 

@@ -1,16 +1,16 @@
-"""Programs that share an account for a language model: how often the provider refuses, and how long all calls take.
+"""Clients that share an LLM account: how often the provider rejects calls, and how long all calls take.
 
     pip install ./python openai
     python benches/rates.py TRACE --speed 2    # with limits on the ambient cluster
 
 TRACE is a folder with Azure's public trace of 2023: `*.csv` with `TIMESTAMP,ContextTokens,GeneratedTokens`. The account
-has 1,000,000 tokens in any minute. Its provider is a server on 127.0.0.1 that this program starts, and 20 programs make
-the calls of the trace as fast as they may, with the official client. With `--speed 2`, a minute lasts 30 seconds, and
-answers take half as long.
+has 1,000,000 tokens in any minute. Its provider is a server on 127.0.0.1 that this script starts, and 20 processes send
+the calls of the trace as fast as allowed, with the official client. With `--speed 2`, a minute lasts 30 seconds, and
+responses take half as long.
 
-`--example spent` reports the usage after each call. `--example upfront` takes the question and `max_tokens` before it.
+`--example spent` reports the usage after each call. `--example upfront` acquires the prompt and `max_tokens` up front.
 
-The output has the refusals for 1,000 calls and, in brackets, the time compared with an account that is always used up.
+The output shows rejections per 1,000 calls and, in parentheses, the time relative to a fully utilized account.
 """
 
 from __future__ import annotations
@@ -33,32 +33,32 @@ import openai
 
 import sluice
 
-PROGRAMS = 20
+CLIENTS = 20
 TASKS = 4
-"""Calls that one program makes at the same time."""
+"""Concurrent calls per client."""
 ACCOUNT = 1_000_000
 """Tokens in any minute."""
 CALLS = 10_000
-"""Calls in any minute: more than there are, so that the tokens count."""
+"""Calls in any minute: more than the trace needs, so that tokens are the bottleneck."""
 MAX_TOKENS = 1_000
-"""What a call allows its answer, and what a cautious provider counts for it."""
+"""The maximum completion length, which a cautious provider charges in full."""
 GUESS = 700
 PENALTY = 3 * MAX_TOKENS
 FIRST_TOKEN, NEXT_TOKEN = 0.3, 0.01
-"""Seconds until an answer begins, and for each of its tokens."""
+"""Seconds until the first token, and per completion token."""
 
 
 class Call(NamedTuple):
-    question: int
-    answer: int
+    prompt: int
+    completion: int
 
 
 class Situation(NamedTuple):
     name: str
     others: float = 0.0
-    """The part of the account that other programs use."""
+    """The fraction of the account that other clients use."""
     keeps_max: bool = False
-    """A call counts as its question and `max_tokens`, whatever the answer needs."""
+    """A call counts as its prompt and `max_tokens`, regardless of the completion's length."""
 
 
 SITUATIONS = (
@@ -69,12 +69,12 @@ SITUATIONS = (
 
 
 class Provider:
-    """An account, and the server that answers for it."""
+    """An account, and the server that enforces its quota."""
 
     def __init__(self, situation: Situation, minute: float) -> None:
         self.situation, self.minute = situation, minute
         self.used: deque[tuple[float, int]] = deque()
-        self.sum = self.refused = self.answered = 0
+        self.sum = self.rejected = self.completed = 0
         self.begun = self.ended = 0.0
 
     def count(self, tokens: int) -> None:
@@ -82,7 +82,7 @@ class Provider:
         self.sum += tokens
 
     def wait(self, tokens: int) -> float:
-        """How long until the last minute has room for so many."""
+        """Returns the time until the one-minute window has capacity for `tokens`."""
         now = time.monotonic()
         while self.used and self.used[0][0] <= now - self.minute:
             self.sum -= self.used.popleft()[1]
@@ -96,30 +96,30 @@ class Provider:
         return 0.0
 
     async def others(self) -> None:
-        """Other programs use their part evenly."""
+        """Simulates other clients, which use their share at a steady rate."""
         each = self.minute / 100
         while self.situation.others:
             self.count(int(ACCOUNT * self.situation.others / 100))
             await asyncio.sleep(each)
 
     async def complete(self, body: bytes) -> tuple[str, dict[str, object]]:
-        asked = json.loads(body)
-        question, answer = map(int, asked["messages"][0]["content"].split())
+        request = json.loads(body)
+        prompt, completion = map(int, request["messages"][0]["content"].split())
         self.begun = self.begun or time.monotonic()
-        counted = question + (asked["max_tokens"] if self.situation.keeps_max else 0)
+        counted = prompt + (request["max_tokens"] if self.situation.keeps_max else 0)
         if wait := self.wait(counted):
-            self.refused += 1
+            self.rejected += 1
             return f"429 Too Many Requests\r\nretry-after-ms: {wait * 1000:.0f}", {
                 "error": {"message": "too many tokens"}
             }
         self.count(counted)
-        await asyncio.sleep((FIRST_TOKEN + NEXT_TOKEN * answer) * self.minute / 60)
+        await asyncio.sleep((FIRST_TOKEN + NEXT_TOKEN * completion) * self.minute / 60)
         if not self.situation.keeps_max:
-            self.count(answer)
-        self.answered += 1
+            self.count(completion)
+        self.completed += 1
         self.ended = time.monotonic()
         message = {"role": "assistant", "content": ""}
-        usage = {"prompt_tokens": question, "completion_tokens": answer, "total_tokens": question + answer}
+        usage = {"prompt_tokens": prompt, "completion_tokens": completion, "total_tokens": prompt + completion}
         choice = {"index": 0, "finish_reason": "stop", "message": message}
         return "200 OK", {
             "id": "1",
@@ -135,8 +135,8 @@ class Provider:
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).lower()
                 length = int(head.split(b"content-length:")[1].split(b"\r\n")[0])
-                status, answer = await self.complete(await reader.readexactly(length))
-                body = json.dumps(answer).encode()
+                status, response = await self.complete(await reader.readexactly(length))
+                body = json.dumps(response).encode()
                 fields = f"content-type: application/json\r\ncontent-length: {len(body)}"
                 writer.write(f"HTTP/1.1 {status}\r\n{fields}\r\n\r\n".encode() + body)
                 await writer.drain()
@@ -149,20 +149,20 @@ class Provider:
         others = asyncio.create_task(self.others())
         await asyncio.to_thread(pipe.recv)
         others.cancel()
-        pipe.send((self.refused, self.answered, self.ended - self.begun))
+        pipe.send((self.rejected, self.completed, self.ended - self.begun))
 
 
 def provider(situation: Situation, minute: float, pipe: Connection) -> None:
     asyncio.run(Provider(situation, minute).run(pipe))
 
 
-class Program:
-    """One of the programs that share the account."""
+class Client:
+    """One of the clients that share the account."""
 
     def __init__(self, example: str, limits: str, port: int) -> None:
         self.example, self.tokens = example, f"{limits}-tokens"
         self.calls = f"{limits}-calls"
-        hooks = {"response": [self.refused]} if example in ("spent", "upfront") else {}
+        hooks = {"response": [self.rejected]} if example in ("spent", "upfront") else {}
         self.model = openai.AsyncOpenAI(
             api_key="none",
             base_url=f"http://127.0.0.1:{port}/v1",
@@ -175,41 +175,41 @@ class Program:
         sluice.spent(self.tokens, tokens - 1)
         await sluice.arate_limit([self.calls, self.tokens], priority=-1)
 
-    async def refused(self, response: Any) -> None:
+    async def rejected(self, response: Any) -> None:
         if response.status_code == 429:
             sluice.back_off(self.calls, float(response.headers["retry-after-ms"]) / 1000)
             await self.take(PENALTY)
 
-    async def ask(self, call: Call) -> None:
+    async def send(self, call: Call) -> None:
         if self.example == "upfront":
-            await self.take(call.question + MAX_TOKENS)
+            await self.take(call.prompt + MAX_TOKENS)
         elif self.example != "none":
             await sluice.arate_limit({self.calls: 1, self.tokens: GUESS}, priority=-1)
-        content = f"{call.question} {call.answer}"
-        answer = await self.model.chat.completions.create(
+        content = f"{call.prompt} {call.completion}"
+        response = await self.model.chat.completions.create(
             model="any", messages=[{"role": "user", "content": content}], max_tokens=MAX_TOKENS
         )
-        if self.example == "spent" and answer.usage:
-            sluice.spent(self.tokens, answer.usage.total_tokens - GUESS)
+        if self.example == "spent" and response.usage:
+            sluice.spent(self.tokens, response.usage.total_tokens - GUESS)
 
     async def run(self, calls: Iterable[Call]) -> None:
         left = iter(calls)
 
         async def work() -> None:
             for call in left:
-                await self.ask(call)
+                await self.send(call)
 
         await asyncio.gather(*(work() for _ in range(TASKS)))
 
 
-def program(example: str, limits: str, port: int, calls: list[Call]) -> None:
-    asyncio.run(Program(example, limits, port).run(calls))
+def run_client(example: str, limits: str, port: int, calls: list[Call]) -> None:
+    asyncio.run(Client(example, limits, port).run(calls))
     sluice.client().close()
     os._exit(0)
 
 
 def trace(folder: Path, calls: int) -> list[Call]:
-    """So many calls of all files in the folder, spread over its time."""
+    """Samples `calls` calls evenly from all files in the folder, in time order."""
     rows = [row for file in sorted(folder.glob("*.csv")) for row in csv.DictReader(file.open())]
     rows.sort(key=lambda row: row["TIMESTAMP"])
     calls = min(calls, len(rows))
@@ -219,11 +219,11 @@ def trace(folder: Path, calls: int) -> list[Call]:
 
 def create(limits: str, minute: int) -> None:
     """Creates the limits of one run, as `docs/rates.md` computes them."""
-    for kind, slots, back in (
+    for kind, slots, refill in (
         ("calls", CALLS // 10, CALLS * 9 // 10),
         ("tokens", ACCOUNT // 20, ACCOUNT * 9 // 10),
     ):
-        decay = {"slots": back, "perSeconds": minute}
+        decay = {"slots": refill, "perSeconds": minute}
         with sluice.concurrency(f"{limits}-{kind}", create={"slots": slots, "decay": decay}, timeout=60):
             pass
     sluice.client().close()
@@ -237,33 +237,33 @@ def replay(calls: list[Call], example: str, situation: Situation, speed: int) ->
         maker.start()
         maker.join()
         if maker.exitcode:
-            raise SystemExit("the limits were not created")
+            raise SystemExit("failed to create the limits")
     here, there = fork.Pipe()
     server = fork.Process(target=provider, args=(situation, minute, there))
     server.start()
     port = here.recv()
-    programs = [
-        fork.Process(target=program, args=(example, limits, port, calls[number::PROGRAMS]))
-        for number in range(PROGRAMS)
+    clients = [
+        fork.Process(target=run_client, args=(example, limits, port, calls[number::CLIENTS]))
+        for number in range(CLIENTS)
     ]
-    for each in programs:
+    for each in clients:
         each.start()
-    for each in programs:
+    for each in clients:
         each.join()
     here.send("end")
-    refused, answered, took = here.recv()
+    rejected, completed, took = here.recv()
     server.join()
-    if answered != len(calls) or any(each.exitcode for each in programs):
-        raise SystemExit(f"only {answered} of {len(calls)} calls were answered")
+    if completed != len(calls) or any(each.exitcode for each in clients):
+        raise SystemExit(f"only {completed} of {len(calls)} calls completed")
     full = sum(map(sum, calls)) / ACCOUNT * minute
-    return f"{1000 * refused / answered:.0f} ({took / full:.2f})"
+    return f"{1000 * rejected / completed:.0f} ({took / full:.2f})"
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("trace", type=Path)
     parser.add_argument("--speed", type=int, default=1, choices=(1, 2, 3, 4, 5, 6, 10))
-    parser.add_argument("--calls", type=int, default=12_000, help="makes only so many calls of the trace")
+    parser.add_argument("--calls", type=int, default=12_000, help="number of calls to sample from the trace")
     parser.add_argument("--example", action="append", choices=("none", "guess", "spent", "upfront"))
     parser.add_argument("--situation", action="append", type=int, choices=range(len(SITUATIONS)))
     given = parser.parse_args()

@@ -1,5 +1,5 @@
-//! Part (b): programs that acquire all the time, while the leader is killed, when the limit is paused, and where several
-//! programs share the limit.
+//! Part (b): clients that acquire continuously, while the leader is killed, when the limit is paused, and where several
+//! clients share the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,18 +16,18 @@ use super::report::{Goal, Report, milliseconds};
 use super::sdk::builder;
 use super::stage::{LIMIT, Stage};
 
-/// Tasks of a program, with a slot for each of them.
+/// Tasks of a client, with a slot for each of them.
 const TASKS: usize = 64;
-/// How long a task holds a slot: long enough that the processors are not the bottleneck.
+/// How long a task holds a slot: long enough that the CPUs are not the bottleneck.
 const HOLDS: Duration = Duration::from_millis(2);
-/// Time until programs reuse their claims and share the slots evenly.
+/// Time until clients reuse their claims and share the slots evenly.
 const WARM_UP: Duration = Duration::from_secs(5);
 const RUN: Duration = Duration::from_secs(10);
 /// Programs with more tasks than there are slots.
-const PROGRAMS: usize = 4;
+const CLIENTS: usize = 4;
 const SLOTS: usize = 16;
 
-/// Tasks that acquire until they are told to stop. Each returns the times of its acquisitions.
+/// Tasks that acquire until they are stopped. Each returns the times of its acquisitions.
 struct Busy {
     stop: Arc<AtomicBool>,
     tasks: JoinSet<Result<Vec<Instant>>>,
@@ -72,14 +72,13 @@ impl Busy {
 }
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    let (gap, goes_on) = leader_dies_and_limit_is_paused(stage).await?;
-    let what =
-        "(b) longest time without an acquisition of 64 busy tasks while the leader is killed";
+    let (gap, pause_delay) = leader_dies_and_limit_is_paused(stage).await?;
+    let what = "(b) 64 busy tasks, leader killed: longest gap between acquisitions";
     report.add(what, gap, "ms", Goal::AtMost(50.0));
-    let what = "(b) from the pause of a limit to the last acquisition";
-    report.add(what, goes_on, "ms", Goal::AtMost(50.0));
+    let what = "(b) from pausing a limit to the last acquisition";
+    report.add(what, pause_delay, "ms", Goal::AtMost(50.0));
     let share = least_share(stage).await?;
-    let what = "(b) least of 4 programs that share 16 slots, of the mean";
+    let what = "(b) 4 clients on 16 slots: smallest share / mean";
     report.add(what, share, "", Goal::AtLeast(0.8));
     Ok(())
 }
@@ -120,21 +119,21 @@ async fn leader_dies_and_limit_is_paused(stage: &Stage) -> Result<(f64, f64)> {
     ))
 }
 
-/// The acquisitions of the program that has the fewest, divided by the mean of all programs.
+/// The acquisitions of the client that has the fewest, divided by the mean of all clients.
 async fn least_share(stage: &Stage) -> Result<f64> {
     let (controller, namespace) = Controller::with_limit(stage, "shares", SLOTS).await?;
-    let (mut clients, mut programs) = (Vec::new(), Vec::new());
-    for _ in 0..PROGRAMS {
+    let (mut clients, mut workloads) = (Vec::new(), Vec::new());
+    for _ in 0..CLIENTS {
         let client = builder(stage, &namespace).connect().await?;
-        programs.push(Busy::start(&client, SLOTS));
+        workloads.push(Busy::start(&client, SLOTS));
         clients.push(client);
     }
     tokio::time::sleep(WARM_UP).await;
     let begun = Instant::now();
     tokio::time::sleep(RUN).await;
     let mut counts = Vec::new();
-    for program in programs {
-        let times = program.stop().await?;
+    for workload in workloads {
+        let times = workload.stop().await?;
         counts.push(
             times
                 .iter()
@@ -147,5 +146,5 @@ async fn least_share(stage: &Stage) -> Result<f64> {
     }
     controller.kill().await?;
     let (all, least) = (counts.iter().sum::<usize>(), counts.iter().min());
-    Ok(least.copied().unwrap_or(0) as f64 * PROGRAMS as f64 / all as f64)
+    Ok(least.copied().unwrap_or(0) as f64 * CLIENTS as f64 / all as f64)
 }

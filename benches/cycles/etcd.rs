@@ -1,4 +1,4 @@
-//! The lock of etcd itself, on the etcd of the same control plane. Each client has a lease, and makes one request to lock
+//! etcd's native lock, on the etcd of the same control plane. Each client has a lease, and makes one request to lock
 //! and one to unlock.
 
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::Result;
 use super::stage::Stage;
 
-/// Runs clients for some time, each with a lock of its own. Returns how many cycles they made.
+/// Runs clients for some time, each with a separate lock. Returns how many cycles they completed.
 pub(super) async fn cycles(stage: &Stage, clients: usize, time: Duration) -> Result<usize> {
     let mut running = JoinSet::new();
     for number in 0..clients {

@@ -1,4 +1,4 @@
-//! The floor: a bare loop that makes the requests of a cycle, with no logic. All clients use one limit, whose status is
+//! The baseline: a bare loop that makes the requests of a cycle, with no logic. All clients use one limit, whose status is
 //! written as a whole, with as many leases as there are clients. Writers take turns, as compare-and-swap requires.
 
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use tokio::task::JoinSet;
 use super::Result;
 use super::stage::Stage;
 
-/// Limit of the floor, which no controller serves.
+/// Limit of the baseline, which no controller serves.
 const LIMIT: &str = "floor";
 
-/// A limit of its own in a namespace that no controller serves.
-pub(super) struct Floor {
+/// A dedicated limit in a namespace that no controller serves.
+pub(super) struct Baseline {
     claims: Api<SlotClaim>,
     limits: Api<ConcurrencyLimit>,
-    /// The limit as it was last written. A task locks it for the time of its write.
+    /// The limit as it was last written. A task locks it for the duration of its write.
     limit: Arc<Mutex<ConcurrencyLimit>>,
 }
 
-impl Floor {
+impl Baseline {
     pub(super) async fn set(stage: &Stage, leases: usize) -> Result<Self> {
         let namespace = stage.plane.namespace("floor").await?;
         let limits = stage.limits(&namespace);
@@ -49,7 +49,7 @@ impl Floor {
         })
     }
 
-    /// Runs clients for some time. Returns how many cycles they made.
+    /// Runs clients for some time. Returns how many cycles they completed.
     pub(super) async fn run(&self, clients: usize, time: Duration) -> Result<usize> {
         let end = Instant::now() + time;
         let mut tasks = JoinSet::new();

@@ -32,7 +32,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Medians, in milliseconds, of a handoff and of a bare patch, taken in turn.
+/// Medians, in milliseconds, of a handoff and of a bare patch, measured alternately.
 async fn handoffs(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
     let (controller, namespace) = Controller::with_limit(stage, "claim-handoff", slots).await?;
     let bare = Bare::set(stage, &namespace).await?;
@@ -60,7 +60,7 @@ async fn handoffs(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
         let holder = holders.pop().ok_or("there is no holder")?;
         let begun = Instant::now();
         holder.release().await?;
-        let (next, at) = grants.recv().await.ok_or("no request waits")??;
+        let (next, at) = grants.recv().await.ok_or("no request is waiting")??;
         gaps.push(milliseconds(at.saturating_duration_since(begun)));
         holders.insert(0, next);
         patches.push(bare.patch().await?);

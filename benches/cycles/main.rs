@@ -1,17 +1,17 @@
-//! How fast processes take slots and give them back, on a real control plane, against bare loops that make the same
+//! How fast processes acquire and release slots, on a real control plane, against bare loops that make the same
 //! requests with no logic: `cargo bench --bench cycles`, or `cargo bench --bench cycles -- a w h` for parts of it.
 //!
-//! | part | what |
+//! | part | measures |
 //! |---|---|
-//! | `r` | acquire and release by programs that acquire often; how long a pod waits beside them |
-//! | `b` | the same programs while the leader is killed, when the limit is paused, and where they share it |
-//! | `t` | takes from a rate by twenty programs |
-//! | `a` | the same with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the floor at as many |
-//! | `w` | API writes for each cycle, alone and with 16 clients on 16 slots |
+//! | `r` | acquire and release by clients that acquire often; how long a pod waits when it competes with them |
+//! | `b` | the same clients while the leader is killed, when the limit is paused, and where they share it |
+//! | `t` | acquisitions from a rate limit by twenty clients |
+//! | `a` | the same with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
+//! | `w` | API writes per cycle, alone and with 16 clients on 16 slots |
 //! | `h` | handoff: from the release of a holder to the next one's `acquire` returning, at 10 and 100 slots |
 //!
-//! The floor of a cycle is what any design with an object for each acquisition has to send: create, a status PUT of the
-//! limit at the size it has, a patch, a release patch, a delete. Everything is a ratio of medians of interleaved runs.
+//! The baseline of a cycle is what any design with an object for each acquisition has to send: create, a status PUT of the
+//! limit at its actual size, a patch, a release patch, a delete. Everything is a ratio of medians of interleaved runs.
 
 mod busy;
 mod etcd;
@@ -62,8 +62,8 @@ async fn main() -> ExitCode {
 /// The sum of what all tasks return.
 async fn total(mut tasks: JoinSet<Result<usize>>) -> Result<usize> {
     let mut all = 0;
-    while let Some(made) = tasks.join_next().await {
-        all += made??;
+    while let Some(count) = tasks.join_next().await {
+        all += count??;
     }
     Ok(all)
 }

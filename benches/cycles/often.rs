@@ -1,4 +1,4 @@
-//! Part (r): programs that acquire often. They use one claim for many acquisitions, and give it back when a pod waits.
+//! Part (r): clients that acquire often. They use one claim for many acquisitions, and release it when a pod waits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,47 +16,52 @@ use super::sdk::{builder, cycles};
 use super::stage::{LIMIT, Stage, gated_pod};
 use super::writes::RESOURCES;
 
-/// Number of programs, tasks of each program, and the goal for the cycles a second of all programs together.
+/// Number of clients, tasks per client, and the goal for total cycles per second.
 const SIZES: [(usize, usize, f64); 3] = [(1, 1, 50_000.0), (1, 64, 100_000.0), (64, 1, 100_000.0)];
-/// Slots of the limit for which pods wait while a program uses all of them.
+/// Slots of the limit for which pods wait while a client uses all of them.
 const SLOTS: usize = 64;
-/// Pods that are created while that program runs.
+/// Pods that are created while that client runs.
 const PODS: usize = 50;
 /// Time between two of these pods.
-const PAUSE: Duration = Duration::from_millis(300);
-/// How long a task of that program uses a slot.
+const POD_INTERVAL: Duration = Duration::from_millis(300);
+/// How long a task of that client uses a slot.
 const USE: Duration = Duration::from_millis(100);
-/// Number of times that 64 tasks begin together.
+/// Number of times that 64 tasks start together.
 const BURSTS: usize = 7;
-/// How long cycles are made.
+/// Duration of a run.
 const RUN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
-    for (programs, tasks, goal) in SIZES {
-        let (cycles, writes) = all_the_time(stage, programs, tasks).await?;
-        let what = format!("(r) {programs} programs with {tasks} tasks");
+    for (clients, tasks, goal) in SIZES {
+        let (cycles, writes) = continuously(stage, clients, tasks).await?;
+        let what = format!("(r) {clients} clients with {tasks} tasks");
         report.add(format!("{what}: cycles"), cycles, "/s", Goal::AtLeast(goal));
-        let what = format!("{what}: API writes for 1,000 cycles");
+        let what = format!("{what}: API writes per 1,000 cycles");
         report.add(what, writes * 1_000.0, "", Goal::AtMost(10.0));
     }
     for clients in [1, 64] {
-        let made = etcd::cycles(stage, clients, RUN).await?;
+        let completed = etcd::cycles(stage, clients, RUN).await?;
         let what = format!("(r) etcd's own lock, {clients} clients: cycles");
-        report.add(what, rate(made, RUN), "/s", Goal::None);
+        report.add(what, rate(completed, RUN), "/s", Goal::None);
     }
     for (what, own_claims) in [
-        ("(r) 64 tasks that begin together", false),
-        ("(r) the same with a claim for each", true),
+        ("(r) 64 tasks that start together", false),
+        ("(r) the same with a claim per task", true),
     ] {
         let (waits, writes) = burst(stage, own_claims).await?;
-        report.add(format!("{what}: until all hold"), waits, "ms", Goal::None);
+        report.add(
+            format!("{what}: until all hold a slot"),
+            waits,
+            "ms",
+            Goal::None,
+        );
         report.add(format!("{what}: API writes"), writes, "", Goal::None);
     }
     let (waits, after_use) = pods_beside(stage).await?;
-    let what = "(r) a pod beside 64 busy tasks: from the end of the use before it to its open gate";
+    let what = "(r) pod competing with 64 busy tasks: slot release to open gate";
     for (what, waits, goal) in [
         (what, after_use, Goal::AtMost(50.0)),
-        ("(r) the same, from its creation", waits, Goal::None),
+        ("(r) the same, from pod creation", waits, Goal::None),
     ] {
         let half = median(waits.iter().copied());
         report.add(format!("{what}, p50"), half, "ms", goal);
@@ -66,22 +71,22 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Cycles a second of all programs, and API writes for each cycle.
-async fn all_the_time(stage: &Stage, programs: usize, tasks: usize) -> Result<(f64, f64)> {
-    let (controller, namespace) = Controller::with_limit(stage, "often", programs * tasks).await?;
+/// Returns total cycles per second, and API writes per cycle.
+async fn continuously(stage: &Stage, count: usize, tasks: usize) -> Result<(f64, f64)> {
+    let (controller, namespace) = Controller::with_limit(stage, "often", count * tasks).await?;
     let mut clients = Vec::new();
-    for _ in 0..programs {
+    for _ in 0..count {
         clients.push(builder(stage, &namespace).connect().await?);
     }
     together(&clients, tasks, Duration::from_secs(3)).await?;
     let before = stage.writes(RESOURCES).await?;
-    let made = together(&clients, tasks, RUN).await?;
+    let completed = together(&clients, tasks, RUN).await?;
     let writes = stage.writes(RESOURCES).await? - before;
     for client in clients {
         client.close(Duration::from_secs(10)).await;
     }
     controller.kill().await?;
-    Ok((rate(made, RUN), writes as f64 / made as f64))
+    Ok((rate(completed, RUN), writes as f64 / completed as f64))
 }
 
 async fn together(clients: &[Client], tasks: usize, time: Duration) -> Result<usize> {
@@ -99,14 +104,14 @@ async fn burst(stage: &Stage, own_claims: bool) -> Result<(f64, f64)> {
     let (controller, namespace) = Controller::with_limit(stage, "burst", SLOTS).await?;
     let (mut waits, mut writes) = (Vec::new(), Vec::new());
     for _ in 0..BURSTS {
-        let program = builder(stage, &namespace);
-        let program = if own_claims {
-            program.own_claims()
+        let options = builder(stage, &namespace);
+        let options = if own_claims {
+            options.own_claims()
         } else {
-            program
+            options
         };
-        let client = program.connect().await?;
-        // The first acquisition opens the program's connections and its watch.
+        let client = options.connect().await?;
+        // The first acquisition opens the client's connections and its watch.
         let first = client.concurrency([LIMIT]).own_claim();
         first.acquire().await?.release().await?;
         stage.limit_has(&namespace, "to be free", is_free).await?;
@@ -128,7 +133,7 @@ fn is_free(status: &serde_json::Value) -> bool {
     status["inUse"] == 0
 }
 
-/// How many tasks of a program hold, and when all slots were in use last.
+/// How many of a client's tasks hold a slot, and when all slots were last in use.
 #[derive(Default)]
 struct Inside {
     count: usize,
@@ -144,7 +149,7 @@ impl Inside {
     }
 }
 
-/// Acquires and uses a slot, again and again.
+/// Acquires and uses a slot, repeatedly.
 async fn use_slots(
     client: Client,
     stop: Arc<AtomicBool>,
@@ -161,8 +166,8 @@ async fn use_slots(
     Ok(())
 }
 
-/// How long pods wait for a slot, in milliseconds, while one program uses all of them all the time: from their creation,
-/// and from the end of the use that made room.
+/// How long pods wait for a slot, in milliseconds, while one client uses all of them continuously: from their creation,
+/// and from the release that freed the slot.
 async fn pods_beside(stage: &Stage) -> Result<(Vec<f64>, Vec<f64>)> {
     let (controller, namespace) = Controller::with_limit(stage, "beside", SLOTS).await?;
     let mut observer = Observer::start(stage, &namespace).await?;
@@ -182,18 +187,18 @@ async fn pods_beside(stage: &Stage) -> Result<(Vec<f64>, Vec<f64>)> {
         .await?;
     let (mut waits, mut after_use) = (Vec::new(), Vec::new());
     for _ in 0..PODS {
-        // Until then, the program takes back the slot that it gave to the last pod.
-        tokio::time::sleep(PAUSE).await;
+        // Meanwhile, the client reacquires the slot that it gave to the last pod.
+        tokio::time::sleep(POD_INTERVAL).await;
         let pods = stage.create_all(&namespace, &gated_pod(), 1, 1).await?;
         let begun = Instant::now();
         let opened = observer.next().await?;
         waits.push(milliseconds(opened.at.saturating_duration_since(begun)));
-        // The last moment at which all slots were used. The use that ended then made room for the pod.
+        // The last moment at which all slots were in use. The release at that moment freed the pod's slot.
         let full_until = inside
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .full_until;
-        let ended = full_until.ok_or("its slots were never all in use")?;
+        let ended = full_until.ok_or("the client's slots were never all in use")?;
         after_use.push(milliseconds(opened.at.saturating_duration_since(ended)));
         stage.delete_pods(&namespace, pods).await?;
         stage

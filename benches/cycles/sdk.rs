@@ -1,4 +1,4 @@
-//! Part (a): acquire and release by the SDK, with a claim for each acquisition, against the floor.
+//! Part (a): acquire and release by the SDK, with a claim for each acquisition, against the baseline.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,11 @@ use tokio::task::JoinSet;
 
 use super::Result;
 use super::controller::Controller;
-use super::floor::Floor;
+use super::floor::Baseline;
 use super::report::{Goal, Report, median, rate};
 use super::stage::{LIMIT, Stage};
 
-/// Number of clients, and the goal for their ratio to the floor.
+/// Number of clients, and the goal for their ratio to the baseline.
 const CLIENTS: [(usize, f64); 4] = [(1, 0.65), (4, 0.6), (16, 0.6), (64, 0.6)];
 /// Interleaved runs of each.
 const RUNS: usize = 5;
@@ -21,28 +21,28 @@ const RUN: Duration = Duration::from_secs(4);
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (clients, goal) in CLIENTS {
         let (controller, namespace) = Controller::with_limit(stage, "cycles", clients).await?;
-        let floor = Floor::set(stage, clients).await?;
-        let (mut ours, mut bare) = (Vec::new(), Vec::new());
+        let baseline = Baseline::set(stage, clients).await?;
+        let (mut rates, mut bare) = (Vec::new(), Vec::new());
         // The first run of each warms caches and connections, and is not counted.
         let sdk = connect(stage, &namespace).await?;
         cycles(&sdk, clients, Duration::from_secs(1)).await?;
-        floor.run(clients, Duration::from_secs(1)).await?;
+        baseline.run(clients, Duration::from_secs(1)).await?;
         for _ in 0..RUNS {
-            ours.push(rate(cycles(&sdk, clients, RUN).await?, RUN));
-            bare.push(rate(floor.run(clients, RUN).await?, RUN));
+            rates.push(rate(cycles(&sdk, clients, RUN).await?, RUN));
+            bare.push(rate(baseline.run(clients, RUN).await?, RUN));
         }
-        let (ours, bare) = (median(ours), median(bare));
+        let (sdk_rate, bare) = (median(rates), median(bare));
         let mut report = report.about(format!("(a) {clients} clients: "));
-        report.note("cycles", ours, "/s");
-        report.note("floor", bare, "/s");
-        report.add("ratio", ours / bare, "", Goal::AtLeast(goal));
+        report.note("cycles", sdk_rate, "/s");
+        report.note("baseline", bare, "/s");
+        report.add("ratio", sdk_rate / bare, "", Goal::AtLeast(goal));
         sdk.close(Duration::from_secs(10)).await;
         controller.kill().await?;
     }
     Ok(())
 }
 
-/// Connects one client for all tasks, as a program would. Every acquisition has a claim of its own.
+/// Connects one client for all tasks, as an application would. Every acquisition has a dedicated claim.
 pub(super) async fn connect(stage: &Stage, namespace: &str) -> Result<Client> {
     Ok(builder(stage, namespace).own_claims().connect().await?)
 }
@@ -53,7 +53,7 @@ pub(super) fn builder(stage: &Stage, namespace: &str) -> ClientBuilder {
         .namespace(namespace)
 }
 
-/// Runs tasks for some time. Returns how many cycles they made.
+/// Runs tasks for some time. Returns how many cycles they completed.
 pub(super) async fn cycles(client: &Client, tasks: usize, time: Duration) -> Result<usize> {
     let end = Instant::now() + time;
     let mut running = JoinSet::new();

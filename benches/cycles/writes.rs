@@ -1,4 +1,4 @@
-//! Part (w): API writes for each cycle, by the server's own count.
+//! Part (w): API writes per cycle, by the server's own count.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::report::{Goal, Report};
 use super::sdk::{connect, cycles};
 use super::stage::{LIMIT, Stage};
 
-/// How long cycles are made.
+/// Duration of a run.
 const RUN: Duration = Duration::from_secs(5);
 /// Kinds that a cycle may write.
 pub(super) const RESOURCES: &[&str] = &["slotclaims", "concurrencylimits", "locks", "events"];
@@ -21,10 +21,10 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         // Opens the connections, and makes the controller write the limit's first conditions.
         drop(sdk.concurrency([LIMIT]).acquire().await?.release().await);
         let before = stage.quiet(RESOURCES).await?;
-        let made = cycles(&sdk, clients, RUN).await?;
+        let completed = cycles(&sdk, clients, RUN).await?;
         let after = stage.quiet(RESOURCES).await?;
-        let writes = (after - before) as f64 / made as f64;
-        let what = format!("(w) API writes for each cycle, {clients} clients on {clients} slots");
+        let writes = (after - before) as f64 / completed as f64;
+        let what = format!("(w) API writes per cycle, {clients} clients on {clients} slots");
         report.add(what, writes, "", Goal::AtMost(goal));
         sdk.close(Duration::from_secs(10)).await;
         controller.kill().await?;

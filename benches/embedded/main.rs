@@ -1,11 +1,11 @@
-//! Cycles of acquire and release a second inside one process: `cargo bench --bench embedded`.
+//! Acquire/release cycles per second inside one process: `cargo bench --bench embedded`.
 //!
-//! A cycle includes all that the SDK does: the request, its check, the ledger, the guard and its release. Rounds of all
-//! kinds are interleaved, so that a busy moment of the machine affects all kinds alike. The report shows medians.
+//! A cycle includes all of the SDK's work: the request, its validation, the ledger, the guard and its release. Rounds of all
+//! kinds are interleaved, so that a load spike affects all kinds equally. The report shows medians.
 
 #[expect(
     dead_code,
-    reason = "the report serves all benchmarks, and this one needs a part of it"
+    reason = "shared by all benchmarks; this one uses only part of it"
 )]
 #[path = "../report/mod.rs"]
 mod report;
@@ -19,9 +19,9 @@ use sluice::client::{Client, EmbeddedError};
 
 /// Rounds of each kind.
 const ROUNDS: usize = 5;
-/// Cycles of one round.
+/// Cycles per round.
 const CYCLES: usize = 100_000;
-/// Cycles of one round in which threads wait for each other.
+/// Cycles per round in which threads wait for each other.
 const CYCLES_CONTENDED: usize = 20_000;
 
 /// The kinds of rounds: number of threads, number of slots, cycles, and the goal.
@@ -71,7 +71,7 @@ fn round(threads: usize, slots: u32, cycles: usize) -> Result<Duration, Embedded
 
 fn cycle(client: &Client) {
     let slots = block_on(client.concurrency("gpu").acquire());
-    let slots =
-        slots.unwrap_or_else(|error| unreachable!("these requests are granted at once: {error}"));
+    let slots = slots
+        .unwrap_or_else(|error| unreachable!("these requests are granted immediately: {error}"));
     drop(slots);
 }

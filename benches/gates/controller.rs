@@ -1,4 +1,4 @@
-//! The controller as a process of its own: the release binary, serving one namespace.
+//! The controller as a separate process: the release binary, serving one namespace.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -64,7 +64,7 @@ impl Controller {
         )
     }
 
-    /// Starts a controller that stands for election with the others of its namespace, with the default times.
+    /// Starts a controller that joins the leader election in its namespace, with the default timings.
     pub(super) fn stand(stage: &Stage, namespace: &str) -> Result<Self> {
         let lease = format!("--lease-namespace={namespace}");
         Self::launch(stage, namespace, &[&lease])
@@ -111,15 +111,15 @@ impl Controller {
     /// Waits until it has listed everything.
     pub(super) async fn ready(&self) -> Result<()> {
         eventually("the controller to be ready", async || {
-            let answer = get(self.health, "/readyz").await;
-            Ok(answer.is_ok_and(|text| text.starts_with("HTTP/1.1 200")))
+            let response = get(self.health, "/readyz").await;
+            Ok(response.is_ok_and(|text| text.starts_with("HTTP/1.1 200")))
         })
         .await
     }
 
-    /// Waits until it leads.
+    /// Waits until it is the leader.
     pub(super) async fn leads(&self) -> Result<()> {
-        eventually("the controller to lead", async || {
+        eventually("the controller to become the leader", async || {
             let text = get(self.metrics, "/metrics").await.unwrap_or_default();
             Ok(text.lines().any(|line| line == "sluice_leader 1"))
         })
@@ -137,7 +137,7 @@ impl Controller {
         .await
     }
 
-    /// Waits until the controller knows of this many waiting pods, of all limits together.
+    /// Waits until the controller knows of this many waiting pods, across all limits.
     pub(super) async fn waits_for_all(&self, pods: usize) -> Result<()> {
         eventually(&format!("{pods} pods to be queued"), async || {
             let text = get(self.metrics, "/metrics").await?;
@@ -148,33 +148,33 @@ impl Controller {
         .await
     }
 
-    /// Resident memory, in MiB: the present value, and the highest so far.
+    /// Resident memory, in MiB: current and peak.
     pub(super) fn memory(&self) -> Result<(f64, f64)> {
-        memory(self.process.id().ok_or("the controller has ended")?)
+        memory(self.process.id().ok_or("the controller has exited")?)
     }
 
-    /// Processor time that it has taken so far.
+    /// CPU time that the controller has used so far.
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
-        cpu_seconds(self.process.id().ok_or("the controller has ended")?)
+        cpu_seconds(self.process.id().ok_or("the controller has exited")?)
     }
 
-    /// Asks it to stop with SIGTERM, and waits until it has.
+    /// Sends SIGTERM and waits for the controller to exit.
     pub(super) async fn stop(mut self) -> Result<()> {
-        let id = self.process.id().ok_or("the controller has ended")?;
-        let asked = Command::new("kill")
+        let id = self.process.id().ok_or("the controller has exited")?;
+        let kill = Command::new("kill")
             .args(["-TERM", &id.to_string()])
             .status();
-        if !asked.await?.success() {
+        if !kill.await?.success() {
             return Err(format!("kill -TERM {id} failed").into());
         }
-        let ended = self.process.wait().await?;
-        match ended.success() {
+        let status = self.process.wait().await?;
+        match status.success() {
             true => Ok(()),
-            false => Err(format!("told to stop, the controller ended {ended}").into()),
+            false => Err(format!("the controller failed after SIGTERM: {status}").into()),
         }
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills the controller with SIGKILL.
     pub(super) async fn kill(mut self) -> Result<()> {
         Ok(self.process.kill().await?)
     }
@@ -184,7 +184,7 @@ async fn get(port: u16, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }

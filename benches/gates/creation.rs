@@ -1,9 +1,8 @@
-//! Part (f): what the admission policies cost pods that have nothing to do with Sluice, when they are created, report their
-//! status and get other labels.
+//! Part (f): the cost of the admission policies for pods unrelated to Sluice: creation, status updates and label changes.
 //!
-//! Two control planes answer the same requests in turns, one of them with the policies of the chart. Half-way the policies
+//! Two control planes serve the same requests alternately, one of them with the policies of the chart. Half-way the policies
 //! move to the other one, so a difference between the two cancels out. The report has the time of a request and the
-//! server's processor time for it. The latter does not depend on what else runs on the machine.
+//! server's CPU time for it. The latter does not depend on what else runs on the machine.
 
 use std::time::Instant;
 
@@ -17,23 +16,21 @@ use super::stage::{Stage, plain_pod};
 
 /// Turns of each control plane, before and after the policies move.
 const TURNS: usize = 20;
-/// Pods of one turn. Each gets one request of each kind.
+/// Pods per turn. Each gets one request of each kind.
 const PODS: usize = 100;
-/// With Kueue, the rate of creations falls to this part.
-const KUEUE: f64 = 0.55;
 
-/// The requests, and the goal for each: the part of its speed that is left with the policies.
+/// The requests, and the goal for each: the fraction of its speed that remains with the policies.
 const REQUESTS: [(&str, f64); 3] = [
     ("create a pod", 0.94),
     ("update its status", 0.98),
     ("change its labels", 0.98),
 ];
 
-/// What requests of one kind took, in milliseconds.
+/// Latencies and server CPU time for one kind of request, in milliseconds.
 #[derive(Clone, Default)]
 struct Cost {
     times: Vec<f64>,
-    processor: f64,
+    cpu: f64,
 }
 
 /// One of the two control planes.
@@ -53,56 +50,54 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     // The costs without policies, and with them.
     let mut costs = [const { [const { Cost::new() }; REQUESTS.len()] }; 2];
     for half in 0..2 {
-        for (place, side) in sides.iter().enumerate() {
-            set(side.stage, &side.namespace, &policies, place == half).await?;
+        for (index, side) in sides.iter().enumerate() {
+            set(side.stage, &side.namespace, &policies, index == half).await?;
         }
         for turn in 0..TURNS {
-            // The control planes take turns in going first.
-            for place in [turn % 2, (turn + 1) % 2] {
-                sides[place]
-                    .take_turn(turn, &mut costs[usize::from(place == half)])
+            // The control planes alternate in going first.
+            for index in [turn % 2, (turn + 1) % 2] {
+                sides[index]
+                    .take_turn(turn, &mut costs[usize::from(index == half)])
                     .await?;
             }
         }
     }
     set(stage, &sides[0].namespace, &policies, false).await?;
-    tell(&costs, report);
+    report_costs(&costs, report);
     Ok(())
 }
 
-fn tell([without, with]: &[[Cost; REQUESTS.len()]; 2], report: &mut Report) {
+fn report_costs([without, with]: &[[Cost; REQUESTS.len()]; 2], report: &mut Report) {
     for (index, (what, goal)) in REQUESTS.into_iter().enumerate() {
         let (without, with) = (&without[index], &with[index]);
         let time = |cost: &Cost| median(cost.times.iter().copied());
-        let processor = |cost: &Cost| cost.processor / cost.times.len() as f64;
+        let cpu = |cost: &Cost| cost.cpu / cost.times.len() as f64;
         for (side, cost) in [("without", without), ("with", with)] {
             let line = format!("(f) {what}, {side} policies");
             report.add(&line, time(cost), "ms", Goal::None);
-            let line = format!("{line}: processor time of the server");
-            report.add(line, processor(cost), "ms", Goal::None);
+            let line = format!("{line}: server CPU time");
+            report.add(line, cpu(cost), "ms", Goal::None);
         }
         let goal = Goal::AtLeast(goal);
         let line = format!("(f) {what}: time without / with policies");
         report.add(line, time(without) / time(with), "", goal);
-        let ratio = processor(without) / processor(with);
-        let line = format!("(f) {what}: processor time without / with policies");
+        let ratio = cpu(without) / cpu(with);
+        let line = format!("(f) {what}: CPU time without / with policies");
         report.add(line, ratio, "", goal);
     }
-    let line = "(f) rate of creations with / without, of Kueue";
-    report.add(line, KUEUE, "", Goal::None);
 }
 
 impl Cost {
     const fn new() -> Self {
         Self {
             times: Vec::new(),
-            processor: 0.0,
+            cpu: 0.0,
         }
     }
 }
 
 impl Side<'_> {
-    /// Makes the requests of one turn, one after the other.
+    /// Sends the requests of one turn sequentially.
     async fn take_turn(
         &self,
         turn: usize,
@@ -110,15 +105,15 @@ impl Side<'_> {
     ) -> Result<()> {
         let pods = self.stage.pods(&self.namespace);
         let pod = serde_json::from_value(plain_pod())?;
-        let mut made = Vec::new();
+        let mut names = Vec::new();
         self.measure(create, async || {
             let created = pods.create(&PostParams::default(), &pod).await?;
-            made.extend(created.metadata.name);
+            names.extend(created.metadata.name);
             Ok(())
         })
         .await?;
         let params = PatchParams::default();
-        let mut next = made.iter();
+        let mut next = names.iter();
         self.measure(status, async || {
             let name = next.next().ok_or("a pod has no name")?;
             pods.patch_status(name, &params, &Patch::Strategic(running(turn)))
@@ -126,7 +121,7 @@ impl Side<'_> {
             Ok(())
         })
         .await?;
-        let mut next = made.iter();
+        let mut next = names.iter();
         let other = json!({"metadata": {"labels": {"app": "other"}}});
         self.measure(labels, async || {
             let name = next.next().ok_or("a pod has no name")?;
@@ -134,10 +129,10 @@ impl Side<'_> {
             Ok(())
         })
         .await?;
-        self.stage.delete_pods(&self.namespace, made).await
+        self.stage.delete_pods(&self.namespace, names).await
     }
 
-    /// Makes one request for each pod.
+    /// Sends one request for each pod.
     async fn measure(
         &self,
         cost: &mut Cost,
@@ -149,7 +144,7 @@ impl Side<'_> {
             request().await?;
             cost.times.push(milliseconds(start.elapsed()));
         }
-        cost.processor += (self.stage.server_cpu_seconds()? - before) * 1_000.0;
+        cost.cpu += (self.stage.server_cpu_seconds()? - before) * 1_000.0;
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The floor: a bare loop that opens gates by the same patch as the controller, with no logic.
+//! The baseline: a bare loop that opens gates with the same patch as the controller, with no logic.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,12 +15,12 @@ use super::observer::{Observer, SilentWatch};
 use super::report::rate;
 use super::stage::{BenchPod, LIMIT, Stage};
 
-/// Opens the gates of new pods over this many connections. Returns how many a second, until the last one was seen open.
+/// Opens the gates of new pods over this many connections. Returns gates per second, until the last was observed open.
 pub(super) async fn run(stage: &Stage, pods: usize, connections: usize) -> Result<f64> {
     let namespace = stage.plane.namespace("floor").await?;
     let pods = stage.create_pods(&namespace, pods).await?;
     let mut observer = Observer::start(stage, &namespace).await?;
-    let _in_place_of_the_controllers = SilentWatch::start(stage, &namespace).await?;
+    let _simulated_controller_watch = SilentWatch::start(stage, &namespace).await?;
     let bare = BareLoop::warm(stage, &namespace, connections).await?;
     let start = Instant::now();
     let patches = stream::iter(&pods).map(|pod| bare.open(pod));
@@ -79,7 +79,7 @@ impl BareLoop {
     }
 }
 
-/// The patch that the ledger would ask for.
+/// The patch that the ledger would request.
 fn open_gate(namespace: &str, pod: &BenchPod, limit: &str) -> RequestPatch {
     let lease = GrantedLease {
         limit: LimitKey::new(LimitKind::Limit, namespace.into(), limit.into()),

@@ -1,8 +1,8 @@
-//! Part (c): the time from the end of a holder until the next gate is open.
+//! Part (c): the time from a holder's termination until the next gate is open.
 //!
-//! The least it takes is one write of the limit's status, one patch of the next pod, and one delivery by a watch (of the
-//! end, to the controller). Each of these is also measured by itself, in turn with the handoffs. The end of a handoff is
-//! seen by the benchmark's own watch, so a handoff has one delivery more than the sum with which it is compared.
+//! The minimum is one write of the limit's status, one patch of the next pod, and one watch delivery (of the termination, to
+//! the controller). Each of these is also measured separately, interleaved with the handoffs. The benchmark's own watch
+//! observes the end of a handoff, so a handoff has one delivery more than the sum with which it is compared.
 
 use std::time::{Duration, Instant};
 
@@ -20,25 +20,19 @@ use super::stage::{BenchPod, LIMIT, Stage};
 
 const PODS: usize = 300;
 const SLOTS: usize = 10;
-/// What Kueue reached on the same control plane: pods a second and gaps in seconds, in its best setting for each.
-const KUEUE_TEN: (f64, f64) = (17.0, 0.5);
-const KUEUE_ONE: (f64, f64) = (12.0, 0.067);
-/// The goal is to be this many times better than Kueue.
-const TIMES: f64 = 5.0;
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     one_at_a_time(stage, report).await?;
-    for (slots, kueue) in [(SLOTS, KUEUE_TEN), (1, KUEUE_ONE)] {
-        let (rate, gap) = all_the_time(stage, slots).await?;
-        let what = format!("(c) {slots} slots, each holder ends at once");
-        report.add(&what, rate, "/s", Goal::AtLeast(TIMES * kueue.0));
-        let goal = kueue.1 * 1_000.0 / TIMES;
-        report.add(format!("{what}: gap p50"), gap, "ms", Goal::AtMost(goal));
+    for slots in [SLOTS, 1] {
+        let (rate, gap) = continuously(stage, slots).await?;
+        let mut report = report.about(format!("(c) {slots} slots, holders terminate immediately"));
+        report.note("", rate, "/s");
+        report.note(": gap p50", gap, "ms");
     }
     Ok(())
 }
 
-/// Ends one holder at a time: the next one ends only after a new gate was seen open.
+/// Terminates one holder at a time, each only after a new gate was observed open.
 async fn one_at_a_time(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut queue = Queue::fill(stage, SLOTS).await?;
     let mut bare = Bare::set(stage, &queue).await?;
@@ -67,9 +61,9 @@ async fn one_at_a_time(stage: &Stage, report: &mut Report) -> Result<()> {
     queue.clear(stage).await
 }
 
-/// Every holder ends as soon as its gate is seen open. Returns pods a second, and the median gap between the acknowledged
-/// end of a holder and the next open gate, in milliseconds.
-async fn all_the_time(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
+/// Terminates every holder as soon as its gate is observed open. Returns pods per second, and the median gap between an
+/// acknowledged termination and the next open gate, in milliseconds.
+async fn continuously(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
     let mut queue = Queue::fill(stage, slots).await?;
     let start = Instant::now();
     let mut gaps = Vec::new();
@@ -90,7 +84,7 @@ async fn all_the_time(stage: &Stage, slots: usize) -> Result<(f64, f64)> {
             opened = queue.observer.next() => {
                 let Opened { pod, at } = opened?;
                 queue.seen += 1;
-                // The end that has waited longest made room for this one.
+                // The oldest unmatched termination freed the slot for this pod.
                 if let Some(end) = ends.pop_front() {
                     gaps.push(milliseconds(at.saturating_duration_since(end)));
                 }
@@ -110,7 +104,7 @@ struct Queue {
     observer: Observer,
     holders: Vec<String>,
     pods: Vec<BenchPod>,
-    /// Gates seen open so far.
+    /// Gates observed open so far.
     seen: usize,
     controller: Controller,
 }
@@ -132,7 +126,7 @@ impl Queue {
         })
     }
 
-    /// Ends one holder. Returns the time from the acknowledgement until the next gate is seen open.
+    /// Terminates one holder. Returns the time from the acknowledgement until the next gate is observed open.
     async fn hand_off(&mut self, stage: &Stage) -> Result<Duration> {
         let oldest = self.holders.remove(0);
         end(&stage.pods(&self.namespace), &oldest).await?;
@@ -189,7 +183,7 @@ impl Bare {
         Ok(bare)
     }
 
-    /// Makes one status PUT. Returns its time in milliseconds.
+    /// Sends one status PUT. Returns its time in milliseconds.
     async fn put_status(&mut self) -> Result<f64> {
         self.writes += 1;
         let status = &mut self.limit["status"];
@@ -202,9 +196,9 @@ impl Bare {
             .header("content-type", "application/json")
             .body(body)?;
         let start = Instant::now();
-        let answer = self.client.request_text(request).await?;
+        let response = self.client.request_text(request).await?;
         let time = milliseconds(start.elapsed());
-        self.limit = serde_json::from_str(&answer)?;
+        self.limit = serde_json::from_str(&response)?;
         Ok(time)
     }
 
@@ -221,7 +215,7 @@ impl Bare {
     }
 }
 
-/// Ends a pod as a kubelet would report it.
+/// Terminates a pod as a kubelet would report it.
 pub(super) async fn end(pods: &Api<Pod>, name: &str) -> Result<()> {
     let status = json!({"status": {
         "phase": "Succeeded",

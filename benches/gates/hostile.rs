@@ -22,7 +22,7 @@ const CLAIMS: usize = 10_000;
 /// Limits that each of these pods and claims names. None of the limits exists.
 const NAMED: usize = 20;
 /// Maximum number of requests in flight.
-const AT_ONCE: usize = 64;
+const IN_FLIGHT: usize = 64;
 /// Pods of the other tenant whose waiting time is measured.
 const SERVED: usize = 20;
 /// The container's memory limit in the chart, in MiB.
@@ -47,17 +47,17 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     println!("the flood took {:?}", begun.elapsed());
     let after = milliseconds_to_grant(stage, &team).await?;
     report.add(
-        "(j) pod to open gate without them",
+        "(j) pod to open gate, no hostile objects",
         before,
         "ms",
         Goal::None,
     );
     let mut report = report.about(format!("(j) {} hostile objects: ", PODS + CLAIMS));
-    report.note("the same while they are created", meanwhile?, "ms");
-    let part = "the same afterwards / without them";
+    report.note("pod to open gate during the flood", meanwhile?, "ms");
+    let part = "pod to open gate, after / before";
     report.add(part, after / before, "", Goal::AtMost(2.0));
     let memory = Goal::AtMost(MEMORY);
-    report.add("memory at most", controller.memory()?.1, "MiB", memory);
+    report.add("peak memory", controller.memory()?.1, "MiB", memory);
     controller.kill().await?;
 
     let mut observer = Observer::start(stage, &team).await?;
@@ -68,12 +68,12 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let part = "start to first grant of the other tenant";
     report.add(part, first, "s", Goal::AtMost(10.0));
     controller.ready().await?;
-    let part = "memory at most after a new start";
+    let part = "peak memory after a restart";
     report.add(part, controller.memory()?.1, "MiB", memory);
     controller.kill().await
 }
 
-/// From the creation of a pod to its open gate, one pod after the other; the median.
+/// Returns the median time from pod creation to open gate, for pods created one at a time.
 async fn milliseconds_to_grant(stage: &Stage, namespace: &str) -> Result<f64> {
     let mut observer = Observer::start(stage, namespace).await?;
     let mut times = Vec::new();
@@ -92,7 +92,7 @@ async fn flood_with(stage: &Stage, namespace: &str) -> Result<()> {
         .collect();
     let mut pod = gated_pod();
     pod["metadata"]["annotations"][names::SLOTS] = limits.join(",").into();
-    stage.create_all(namespace, &pod, PODS, AT_ONCE).await?;
+    stage.create_all(namespace, &pod, PODS, IN_FLIGHT).await?;
     let slots: Vec<_> = limits.iter().map(|it| json!({"limit": it})).collect();
     let claim: SlotClaim = serde_json::from_value(json!({
         "apiVersion": names::API_VERSION, "kind": "SlotClaim", "metadata": {"generateName": "claim-"},
@@ -106,7 +106,7 @@ async fn flood_with(stage: &Stage, namespace: &str) -> Result<()> {
                 .await
                 .map(drop)
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(IN_FLIGHT)
         .try_collect::<()>()
         .await?;
     Ok(())

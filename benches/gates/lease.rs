@@ -16,7 +16,7 @@ use super::stage::Stage;
 #[derive(Clone)]
 struct Renewal {
     holder: String,
-    runs_out: Instant,
+    expires_at: Instant,
 }
 
 pub(super) struct LeaseWatch {
@@ -48,7 +48,7 @@ impl LeaseWatch {
                 if let Ok(mut seen) = seen.lock() {
                     seen.push(Renewal {
                         holder: spec.holder_identity.unwrap_or_default(),
-                        runs_out: at + lasts,
+                        expires_at: at + lasts,
                     });
                 }
             }
@@ -56,13 +56,13 @@ impl LeaseWatch {
         Ok(Self { renewals, task })
     }
 
-    /// When the Lease of the former leader expired, as every other candidate counts it.
-    pub(super) fn ran_out(&self) -> Result<Instant> {
+    /// When the Lease of the previous leader expired, as every other candidate computes it.
+    pub(super) fn expired_at(&self) -> Result<Instant> {
         let renewals = self.renewals.lock().map_err(|error| error.to_string())?;
-        let present = renewals.last().ok_or("the Lease was not renewed")?;
-        let mut former = renewals.iter().rev();
-        let last = former.find(|it| it.holder != present.holder);
-        Ok(last.ok_or("the Lease has its first holder")?.runs_out)
+        let current = renewals.last().ok_or("the Lease was not renewed")?;
+        let mut previous = renewals.iter().rev();
+        let last = previous.find(|it| it.holder != current.holder);
+        Ok(last.ok_or("the Lease never changed holder")?.expires_at)
     }
 }
 

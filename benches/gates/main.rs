@@ -1,22 +1,22 @@
 //! How fast gates open on a real control plane, against bare loops that open the same gates with no logic:
 //! `cargo bench --bench gates`, or `cargo bench --bench gates -- b d` for parts of it.
 //!
-//! | part | what |
+//! | part | measures |
 //! |---|---|
-//! | `a` | the floor: the same patch over 1, 4, 16 and 64 connections |
-//! | `b` | 1,000 pods wait and 1,000 slots open, against that floor; writes for each grant; the same with 10,000 waiting |
-//! | `c` | from the end of a holder to the next gate open, against the bare requests that it takes |
+//! | `a` | the baseline: the same patch over 1, 4, 16 and 64 connections |
+//! | `b` | 1,000 pods wait and 1,000 slots open, against that baseline; writes per grant; the same with 10,000 waiting |
+//! | `c` | from a holder's termination to the next open gate, against the bare requests that it takes |
 //! | `d` | restart and memory with 10,000 gated pods |
 //! | `g` | another controller takes over, with 10,000 waiting and 990 holding pods |
 //! | `h` | the same pods wait for one limit, for 100 and for 1,000, against a loop that makes the same writes |
-//! | `i` | start and rest with 10,000 limits and 50,000 waiting pods |
+//! | `i` | startup and idle cost with 10,000 limits and 50,000 waiting pods |
 //! | `j` | 100,000 pods and claims of a hostile tenant: memory, and how another tenant is served |
 //! | `k` | the page of `sluice ui` with 10,000 waiting pods and 1,000 limits, against a plain list of them |
 //! | `l` | what a status write of a limit costs the API server, with 1, 20 and 200 leases, against one without a schema |
 //! | `m` | gates per second and status writes of an unnamed limit, against the binary in `SLUICE_EARLIER_BINARY` |
 //! | `n` | the same for a limit with 200 names, against an unnamed one with 200 slots |
 //! | `o` | the same with history logging, against a controller that runs with `sluice::history=off` |
-//! | `f` | pods that have nothing to do with Sluice are created and changed, with its policies and without |
+//! | `f` | creating and updating unrelated pods, with and without Sluice's admission policies |
 //!
 //! Everything is a ratio of medians of interleaved runs, so that a busy machine affects both sides. The scheduler and the
 //! controller manager are not started. So no other component writes, and every write to a pod, limit, lock or event that is
@@ -59,9 +59,9 @@ const PARTS: [&str; 14] = [
 #[tokio::main]
 async fn main() -> ExitCode {
     parts::run("gates", &PARTS, async |part, stage, report| match part {
-        // Part b measures the same floors beside its own runs.
+        // Part b measures the same baselines beside its own runs.
         "a" if parts::is_chosen("b") => Ok(()),
-        "a" => opening::floors_alone(stage, report).await,
+        "a" => opening::baselines_only(stage, report).await,
         "b" => {
             opening::run(stage, report).await?;
             writes::run(stage, report).await

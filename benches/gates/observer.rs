@@ -1,4 +1,4 @@
-//! Watches the pods of a namespace, as the controller does, and notes when it sees each gate open.
+//! Watches the pods of a namespace, as the controller does, and records when each gate is observed open.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,9 +15,9 @@ use super::Result;
 use super::stage::Stage;
 
 /// Longest time to wait for the next gate to open.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A gate that was seen open.
+/// A gate that was observed open.
 pub(super) struct Opened {
     pub(super) pod: String,
     pub(super) at: Instant,
@@ -28,7 +28,7 @@ pub(super) struct Observer {
     task: JoinHandle<()>,
 }
 
-/// The parts of a pod that are looked at.
+/// The pod fields that the observer reads.
 #[derive(Clone, Deserialize)]
 struct Seen {
     metadata: SeenMetadata,
@@ -53,12 +53,12 @@ struct SeenSpec {
 impl Observer {
     /// Watches from now on.
     pub(super) async fn start(stage: &Stage, namespace: &str) -> Result<Self> {
-        let mut version = present_version(stage, namespace).await?;
+        let mut version = current_version(stage, namespace).await?;
         let (sender, opened) = unbounded_channel();
         let (client, namespace) = (stage.client.clone(), namespace.to_owned());
         let task = tokio::spawn(async move {
             let mut known = BTreeSet::new();
-            // The server ends the watch of a client that reads too slowly. A new watch then continues from the last
+            // The server closes the watch of a client that reads too slowly. A new watch then continues from the last
             // version.
             while let Ok(request) = watch_request(&namespace, &version) {
                 let Ok(events) = client.request_events::<Seen>(request).await else {
@@ -85,10 +85,10 @@ impl Observer {
 
     /// The next gate that opens.
     pub(super) async fn next(&mut self) -> Result<Opened> {
-        tokio::time::timeout(PATIENCE, self.opened.recv())
+        tokio::time::timeout(TIMEOUT, self.opened.recv())
             .await
-            .map_err(|_| format!("no gate opened for {PATIENCE:?}"))?
-            .ok_or_else(|| "the benchmark's own watch has ended".into())
+            .map_err(|_| format!("no gate opened for {TIMEOUT:?}"))?
+            .ok_or_else(|| "the benchmark's own watch has closed".into())
     }
 
     /// The next `count` gates, in the order in which they open.
@@ -107,15 +107,15 @@ impl Drop for Observer {
     }
 }
 
-/// A watch whose events are thrown away. Where no controller runs, it gives the API server the same work as a controller's
+/// A watch whose events are discarded. Where no controller runs, it gives the API server the same work as a controller's
 /// watch.
 pub(super) struct SilentWatch(JoinHandle<()>);
 
 impl SilentWatch {
     pub(super) async fn start(stage: &Stage, namespace: &str) -> Result<Self> {
-        let version = present_version(stage, namespace).await?;
+        let version = current_version(stage, namespace).await?;
         let request = watch_request(namespace, &version)?;
-        // A client of its own, as the controller has.
+        // A dedicated client, as the controller has.
         let client: Client = stage.plane.client();
         Ok(Self(tokio::spawn(async move {
             if let Ok(body) = client.request_stream(request).await {
@@ -131,14 +131,14 @@ impl Drop for SilentWatch {
     }
 }
 
-/// The version from which a watch shows what happens from now on.
-async fn present_version(stage: &Stage, namespace: &str) -> Result<String> {
+/// The current resource version, from which a watch delivers only new events.
+async fn current_version(stage: &Stage, namespace: &str) -> Result<String> {
     let pods = stage.pods(namespace);
     let now = pods.list(&ListParams::default().limit(1)).await?;
     Ok(now.metadata.resource_version.unwrap_or_default())
 }
 
-/// The watch of pods with our label, from this version on.
+/// The watch of pods with Sluice's label, from this version on.
 fn watch_request(namespace: &str, version: &str) -> Result<http::Request<Vec<u8>>> {
     let label = names::MANAGED.replace('/', "%2F");
     let path = format!(

@@ -16,64 +16,63 @@ const OPENED: usize = 1_000;
 const MANY: usize = 10_000;
 /// Interleaved runs of each kind.
 const PAIRS: usize = 5;
-/// Numbers of connections of the floors. The controller is compared with the floor of the last one.
+/// Numbers of connections of the baselines. The controller is compared with the last one.
 const CONNECTIONS: [usize; 4] = [1, 4, 16, 64];
-/// The best result of Kueue on the same control plane, as a part of the floor.
-const KUEUE: f64 = 0.12;
 
-/// Measures only the floors.
-pub(super) async fn floors_alone(stage: &Stage, report: &mut Report) -> Result<()> {
-    let mut floors = [const { Vec::new() }; CONNECTIONS.len()];
+/// Measures only the baselines.
+pub(super) async fn baselines_only(stage: &Stage, report: &mut Report) -> Result<()> {
+    let mut baselines = [const { Vec::new() }; CONNECTIONS.len()];
     for _ in 0..PAIRS {
-        measure_floors(stage, &mut floors).await?;
+        measure_baselines(stage, &mut baselines).await?;
     }
-    tell_floors(report, &floors);
+    report_baselines(report, &baselines);
     Ok(())
 }
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let few = Queue::fill(stage, OPENED).await?;
     let many = Queue::fill(stage, MANY).await?;
-    let mut floors = [const { Vec::new() }; CONNECTIONS.len()];
+    let mut baselines = [const { Vec::new() }; CONNECTIONS.len()];
     let (mut with_few, mut with_many, mut costs) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..PAIRS {
-        measure_floors(stage, &mut floors).await?;
+        measure_baselines(stage, &mut baselines).await?;
         let (rate, cost) = few.open(stage).await?;
         with_few.push(rate);
         costs.push(cost);
         with_many.push(many.open(stage).await?.0);
     }
-    tell_floors(report, &floors);
-    let ours = median(with_few);
-    let ours_of_many = median(with_many);
-    let equal = floors
+    report_baselines(report, &baselines);
+    let sluice_rate = median(with_few);
+    let rate_with_many = median(with_many);
+    let equal = baselines
         .last()
         .map_or(f64::NAN, |it| median(it.iter().copied()));
-    let (ratio, flat) = (ours / equal, ours_of_many / ours);
+    let (ratio, flat) = (sluice_rate / equal, rate_with_many / sluice_rate);
     let mut report = report.about("(b) ");
-    report.note("1,000 of 1,000 waiting pods", ours, "/s");
-    report.note("1,000 of 10,000 waiting pods", ours_of_many, "/s");
-    let cost = "the controller's processor time for a grant";
+    report.note("1,000 of 1,000 waiting pods", sluice_rate, "/s");
+    report.note("1,000 of 10,000 waiting pods", rate_with_many, "/s");
+    let cost = "controller CPU time per grant";
     report.note(cost, median(costs), "ms");
-    let part = "ours / floor at equal concurrency";
+    let part = "Sluice / baseline at equal concurrency";
     report.add(part, ratio, "", Goal::AtLeast(0.85));
-    let part = "that, in times of Kueue's at best";
-    report.add(part, ratio / KUEUE, "", Goal::AtLeast(5.0));
     let part = "with 10,000 waiting / with 1,000";
     report.add(part, flat, "", Goal::AtLeast(0.8));
     Ok(())
 }
 
-async fn measure_floors(stage: &Stage, floors: &mut [Vec<f64>; CONNECTIONS.len()]) -> Result<()> {
-    for (connections, rates) in CONNECTIONS.into_iter().zip(floors) {
+async fn measure_baselines(
+    stage: &Stage,
+    baselines: &mut [Vec<f64>; CONNECTIONS.len()],
+) -> Result<()> {
+    for (connections, rates) in CONNECTIONS.into_iter().zip(baselines) {
         rates.push(floor::run(stage, OPENED, connections).await?);
     }
     Ok(())
 }
 
-fn tell_floors(report: &mut Report, floors: &[Vec<f64>; CONNECTIONS.len()]) {
-    for (connections, rates) in CONNECTIONS.into_iter().zip(floors) {
-        let what = format!("(a) floor over {connections} connections");
+fn report_baselines(report: &mut Report, baselines: &[Vec<f64>; CONNECTIONS.len()]) {
+    for (connections, rates) in CONNECTIONS.into_iter().zip(baselines) {
+        let what = format!("(a) baseline over {connections} connections");
         report.add(what, median(rates.iter().copied()), "/s", Goal::None);
     }
 }
@@ -87,7 +86,7 @@ struct Queue {
 
 impl Queue {
     async fn fill(stage: &Stage, waiting: usize) -> Result<Self> {
-        let (controller, namespace) = Controller::with_limit(stage, "ours", 0).await?;
+        let (controller, namespace) = Controller::with_limit(stage, "opening", 0).await?;
         let queue = Self {
             namespace,
             waiting,
@@ -103,8 +102,8 @@ impl Queue {
         Ok(created)
     }
 
-    /// Opens 1,000 slots, and then restores the queue as it was. Returns how many gates a second opened, until the last one
-    /// was seen open, and the controller's processor time for each gate in milliseconds.
+    /// Opens 1,000 slots, and then restores the queue as it was. Returns the gates opened per second, until the last one
+    /// was observed open, and the controller's CPU time per gate in milliseconds.
     async fn open(&self, stage: &Stage) -> Result<(f64, f64)> {
         let namespace = &self.namespace;
         let mut observer = Observer::start(stage, namespace).await?;

@@ -1,5 +1,5 @@
-//! Part (k): `sluice ui` with 10,000 waiting pods and 1,000 limits. The floor of the first view is a plain list of the same
-//! objects, as text that is thrown away.
+//! Part (k): `sluice ui` with 10,000 waiting pods and 1,000 limits. The baseline for the first view is a plain list of the
+//! same objects, whose response is discarded.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,10 +20,10 @@ const LIMITS: usize = 1_000;
 const WAITING: usize = 10_000;
 /// Interleaved starts of the page and lists.
 const PAIRS: usize = 5;
-/// Pods that are created while the page is open, one a second.
+/// Pods that are created while the page is open, one per second.
 const UPDATES: usize = 20;
-/// How long a view may take to come.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for receiving a view.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `sluice ui`, and the connection over which a browser gets its views.
 struct Opened {
@@ -39,21 +39,21 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     create_pods(stage, &namespace, WAITING + LIMITS, LIMITS).await?;
     controller.waits_for_all(WAITING).await?;
     stage.quiet(&["pods", "concurrencylimits"]).await?;
-    let (mut firsts, mut floors) = (Vec::new(), Vec::new());
+    let (mut firsts, mut baselines) = (Vec::new(), Vec::new());
     for _ in 0..PAIRS {
-        floors.push(list(stage).await?.as_secs_f64());
+        baselines.push(list(stage).await?.as_secs_f64());
         let start = Instant::now();
         let mut page = Opened::new(stage).await?;
         page.shows(WAITING).await?;
         firsts.push(start.elapsed().as_secs_f64());
         page.page.kill();
     }
-    let (first, floor) = (median(firsts), median(floors));
+    let (first, baseline) = (median(firsts), median(baselines));
     let what = format!("(k) page, {LIMITS} limits, {WAITING} waiting: ");
     let mut report = report.about(what);
     report.add("first view", first, "s", Goal::AtMost(2.0));
-    let part = "that / a plain list of the same";
-    report.add(part, first / floor, "", Goal::AtMost(3.0));
+    let part = "first view / plain list";
+    report.add(part, first / baseline, "", Goal::AtMost(3.0));
 
     let mut page = Opened::new(stage).await?;
     page.shows(WAITING).await?;
@@ -72,16 +72,16 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let cores = (cpu_seconds(id)? - cpu) / begun.elapsed().as_secs_f64();
     let (_, most) = memory(id)?;
     let longest = updates.iter().copied().fold(0.0, f64::max);
-    report.note("an update, median", median(updates), "s");
-    report.add("an update, longest", longest, "s", Goal::AtMost(2.0));
-    let part = "processor time while it changes";
+    report.note("update, median", median(updates), "s");
+    report.add("update, longest", longest, "s", Goal::AtMost(2.0));
+    let part = "CPU use during updates";
     report.add(part, cores, "cores", Goal::AtMost(0.1));
-    report.add("memory at most", most, "MiB", Goal::AtMost(150.0));
+    report.add("peak memory", most, "MiB", Goal::AtMost(150.0));
     page.page.kill();
     controller.kill().await
 }
 
-/// Lists what the page lists, in two requests at the same time.
+/// Lists the same objects as the page, in two concurrent requests.
 async fn list(stage: &Stage) -> Result<Duration> {
     let client = stage.plane.client();
     let label = names::MANAGED.replace('/', "%2F");
@@ -109,11 +109,11 @@ impl Opened {
             .env("KUBECONFIG", stage.plane.kubeconfig());
         let page = Page::open(command)?;
         let mut stream = TcpStream::connect(page.address).await?;
-        let asked = format!(
+        let request = format!(
             "GET /view/ HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {}\r\n\r\n",
             page.token
         );
-        stream.write_all(asked.as_bytes()).await?;
+        stream.write_all(request.as_bytes()).await?;
         Ok(Self {
             page,
             lines: BufReader::new(stream).lines(),
@@ -129,9 +129,9 @@ impl Opened {
                     return Ok(());
                 }
             }
-            Err("the page's server has ended".into())
+            Err("the UI server closed the connection".into())
         };
-        let shown = tokio::time::timeout(PATIENCE, shown).await;
-        shown.map_err(|_| format!("waited {PATIENCE:?} in vain for {waiting} who wait"))?
+        let shown = tokio::time::timeout(TIMEOUT, shown).await;
+        shown.map_err(|_| format!("no view with {waiting} waiting pods within {TIMEOUT:?}"))?
     }
 }

@@ -1,4 +1,4 @@
-//! A benchmark of several parts, each with a letter: arguments choose some of them.
+//! Runs the parts of a benchmark. Each part has a letter, and command-line arguments select parts.
 
 use std::process::ExitCode;
 
@@ -13,11 +13,11 @@ pub(super) fn is_chosen(part: &str) -> bool {
 }
 
 fn arguments() -> impl Iterator<Item = String> {
-    // cargo adds flags of its own.
+    // cargo adds its own flags.
     std::env::args().skip(1).filter(|it| !it.starts_with('-'))
 }
 
-/// Runs the chosen parts on one control plane, and prints all figures. `run` is called for one part after the other.
+/// Runs the chosen parts on one control plane, and prints all figures. `run` is called for each part in turn.
 pub(super) async fn run(
     benchmark: &str,
     parts: &[&str],
@@ -25,7 +25,7 @@ pub(super) async fn run(
 ) -> ExitCode {
     if let Some(unknown) = arguments().find(|it| !parts.contains(&it.as_str())) {
         let parts = parts.join(", ");
-        eprintln!("{benchmark}: there is no part {unknown}; the parts are {parts}");
+        eprintln!("{benchmark}: unknown part {unknown}; the parts are {parts}");
         return ExitCode::FAILURE;
     }
     let all = async {
@@ -38,8 +38,8 @@ pub(super) async fn run(
         report.print();
         Ok(())
     };
-    let ended: Result<()> = all.await;
-    match ended {
+    let result: Result<()> = all.await;
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{benchmark}: {error}");

@@ -62,15 +62,15 @@ pub(super) async fn set(stage: &Stage, namespace: &str, policies: &str, up: bool
         return Err(String::from_utf8_lossy(&output.stderr).into());
     }
     let what = if up {
-        "policies to work"
+        "policies to take effect"
     } else {
-        "policies to be gone"
+        "policies to be removed"
     };
     eventually(what, async || {
-        Ok(gates(stage, namespace).await == up && refuses(stage, namespace).await == up)
+        Ok(gates(stage, namespace).await == up && denies(stage, namespace).await == up)
     })
     .await?;
-    // The server goes on compiling and checking policies for seconds.
+    // The server keeps compiling and checking policies for seconds.
     eventually("the server to be idle", async || {
         let before = stage.server_cpu_seconds()?;
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -84,14 +84,14 @@ async fn gates(stage: &Stage, namespace: &str) -> bool {
     let mut pod = gated_pod();
     pod["spec"]["schedulingGates"] = Value::Null;
     pod["metadata"]["labels"] = Value::Null;
-    // The policy that refuses pods without a gate may work before the one that adds it.
+    // The policy that denies pods without a gate may take effect before the one that adds it.
     let pod = create_dry(stage, namespace, &pod).await.ok();
     let spec = pod.and_then(|pod| pod.spec);
     spec.is_some_and(|spec| spec.scheduling_gates.is_some())
 }
 
-/// Whether a pod whose annotation is nonsense is refused.
-async fn refuses(stage: &Stage, namespace: &str) -> bool {
+/// Whether a pod with an invalid annotation is denied.
+async fn denies(stage: &Stage, namespace: &str) -> bool {
     let mut pod = gated_pod();
     pod["metadata"]["annotations"][names::SLOTS] = "NONSENSE".into();
     create_dry(stage, namespace, &pod).await.is_err()

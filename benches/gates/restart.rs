@@ -1,4 +1,4 @@
-//! Part (d): the controller is killed while many pods wait, and started again; and how much memory it takes.
+//! Part (d): restart time and memory use of a controller that is killed while many pods are waiting.
 
 use std::time::Instant;
 
@@ -8,7 +8,7 @@ use super::observer::Observer;
 use super::report::{Goal, Report, median};
 use super::stage::Stage;
 
-/// Waiting pods, and the most memory in MiB that the controller may take with them.
+/// Waiting pods, and the goal for the controller's peak memory in MiB.
 const FEW: (usize, f64) = (1_000, 60.0);
 const MANY: (usize, f64) = (10_000, 200.0);
 const RESTARTS: usize = 5;
@@ -32,7 +32,7 @@ async fn restart(stage: &Stage, report: &mut Report, pods: usize, memory: f64) -
     let mut most = grown;
     for restart in 1..=RESTARTS {
         controller.kill().await?;
-        // One more slot while no controller is there to give it out.
+        // Add a slot while no controller is running to grant it.
         stage.resize(&namespace, restart).await?;
         let mut observer = Observer::start(stage, &namespace).await?;
         let start = Instant::now();
@@ -45,8 +45,8 @@ async fn restart(stage: &Stage, report: &mut Report, pods: usize, memory: f64) -
     let mut report = report.about(format!("(d) {pods} waiting: "));
     let goal = Goal::AtMost(FIRST_GRANT_SECONDS);
     report.add("start to first grant, p50", median(first_grants), "s", goal);
-    report.note("memory at rest", controller.memory()?.0, "MiB");
-    report.add("memory at most", most, "MiB", Goal::AtMost(memory));
+    report.note("idle memory", controller.memory()?.0, "MiB");
+    report.add("peak memory", most, "MiB", Goal::AtMost(memory));
     controller.kill().await?;
     stage.delete_pods(&namespace, created).await
 }

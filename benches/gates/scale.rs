@@ -1,6 +1,6 @@
 //! Parts (h) and (i): cost does not grow with the number of limits.
 //!
-//! In (h) the same 1,000 pods wait for one limit, for 100 and for 1,000, and all limits open at the same time. The floor
+//! In (h) the same 1,000 pods wait for one limit, for 100 and for 1,000, and all limits open at the same time. The baseline
 //! makes the same writes with no logic: for each limit a new spec and one status, for each pod the patch that opens its
 //! gate.
 
@@ -26,14 +26,14 @@ const LIMITS: [usize; 3] = [1, 100, 1_000];
 /// Interleaved runs of each kind.
 const PAIRS: usize = 3;
 /// Maximum number of requests in flight.
-const AT_ONCE: usize = 64;
+const IN_FLIGHT: usize = 64;
 /// Limits and pods of (i).
 const MANY_LIMITS: usize = 10_000;
 const MANY_PODS: usize = 50_000;
 /// All of these pods are in one namespace, for which a controller keeps only half as many in memory by default.
 const MANY_REQUESTS: &str = "--max-requests-per-namespace=100000";
-/// How many times the benchmark waits for the controller's writes to end.
-const QUIET_TRIES: usize = 5;
+/// How many times the benchmark waits for the controller's writes to stop.
+const QUIET_ATTEMPTS: usize = 5;
 /// How long an idle controller is measured.
 const IDLE: Duration = Duration::from_secs(30);
 
@@ -41,30 +41,35 @@ const IDLE: Duration = Duration::from_secs(30);
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     let mut one = f64::NAN;
     for limits in LIMITS {
-        let (mut ours, mut floors, mut costs) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut rates, mut baselines, mut costs) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..PAIRS {
-            floors.push(floor(stage, limits).await?);
+            baselines.push(baseline(stage, limits).await?);
             let (rate, cost) = open(stage, limits).await?;
-            ours.push(rate);
+            rates.push(rate);
             costs.push(cost);
         }
-        let (ours, floor, cost) = (median(ours), median(floors), median(costs));
+        let (sluice_rate, baseline, cost) = (median(rates), median(baselines), median(costs));
         let mut report = report.about(format!("(h) {limits} limits: "));
-        report.note("gates opened", ours, "/s");
-        let part = "that / a loop with the same writes";
-        report.add(part, ours / floor, "", Goal::AtLeast(0.8));
-        let part = "the controller's processor time for a grant";
+        report.note("gates opened", sluice_rate, "/s");
+        let part = "Sluice / baseline with the same writes";
+        report.add(part, sluice_rate / baseline, "", Goal::AtLeast(0.8));
+        let part = "controller CPU time per grant";
         report.note(part, cost, "ms");
         if limits == 1 {
             one = cost;
         } else {
-            report.add("that / with one limit", cost / one, "", Goal::AtMost(2.0));
+            report.add(
+                "CPU time per grant / with one limit",
+                cost / one,
+                "",
+                Goal::AtMost(2.0),
+            );
         }
     }
     Ok(())
 }
 
-/// Part (i): a start with very many limits and waiting pods, and a controller that has nothing to do.
+/// Part (i): startup time and idle cost with a large number of limits and waiting pods.
 pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
     let namespace = stage.plane.namespace("scale").await?;
     // An earlier controller handles all limits and pods first. Otherwise the measured one would have to count the holders
@@ -84,8 +89,8 @@ pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
     let what = format!("(i) {MANY_LIMITS} limits, {MANY_PODS} waiting: ");
     let (mut report, first) = (report.about(what), first.as_secs_f64());
     report.add("start to first grant", first, "s", Goal::AtMost(10.0));
-    // The controller writes the number of waiting pods of each limit, for twenty limits a second.
-    for _ in 0..QUIET_TRIES {
+    // The controller writes the number of waiting pods of each limit, for twenty limits per second.
+    for _ in 0..QUIET_ATTEMPTS {
         if stage.quiet(&["concurrencylimits"]).await.is_ok() {
             break;
         }
@@ -95,12 +100,12 @@ pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
     let idle = (controller.cpu_seconds()? - cpu) / IDLE.as_secs_f64() * 100.0;
     report.add("idle", idle, "% of a core", Goal::AtMost(1.0));
     let (_, most) = controller.memory()?;
-    report.add("memory at most", most, "MiB", Goal::AtMost(400.0));
+    report.add("peak memory", most, "MiB", Goal::AtMost(400.0));
     controller.kill().await
 }
 
-/// Opens all limits at the same time. Returns how many gates opened a second, and the controller's processor time for each
-/// gate in milliseconds.
+/// Opens all limits at the same time. Returns the gates opened per second, and the controller's CPU time per gate
+/// in milliseconds.
 async fn open(stage: &Stage, limits: usize) -> Result<(f64, f64)> {
     let namespace = stage.plane.namespace("scale").await?;
     let controller = Controller::start(stage, &namespace, false).await?;
@@ -114,7 +119,7 @@ async fn open(stage: &Stage, limits: usize) -> Result<(f64, f64)> {
     let slots = i32::try_from(PODS / limits)?;
     let resized = stream::iter(0..limits)
         .map(|number| resize(stage, &namespace, number, slots))
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(IN_FLIGHT)
         .try_collect::<Vec<_>>();
     let (resized, opened) = tokio::join!(resized, observer.next_many(PODS));
     resized?;
@@ -125,7 +130,7 @@ async fn open(stage: &Stage, limits: usize) -> Result<(f64, f64)> {
 }
 
 /// The same writes with no logic.
-async fn floor(stage: &Stage, limits: usize) -> Result<f64> {
+async fn baseline(stage: &Stage, limits: usize) -> Result<f64> {
     let namespace = stage.plane.namespace("floor").await?;
     // A status that a controller has written costs the API server more than a first one: all rules compare it.
     let before = Controller::start(stage, &namespace, false).await?;
@@ -134,8 +139,8 @@ async fn floor(stage: &Stage, limits: usize) -> Result<f64> {
     before.kill().await?;
     let pods = create_pods(stage, &namespace, PODS, limits).await?;
     let mut observer = Observer::start(stage, &namespace).await?;
-    let _in_place_of_the_controllers = SilentWatch::start(stage, &namespace).await?;
-    let bare = BareLoop::warm(stage, &namespace, AT_ONCE).await?;
+    let _simulated_controller_watch = SilentWatch::start(stage, &namespace).await?;
+    let bare = BareLoop::warm(stage, &namespace, IN_FLIGHT).await?;
     let slots = i32::try_from(PODS / limits)?;
     let (bare, namespace) = (&bare, &namespace);
     let start = Instant::now();
@@ -149,9 +154,9 @@ async fn floor(stage: &Stage, limits: usize) -> Result<f64> {
             Ok::<_, super::Error>(stream::iter(of_limit))
         });
         ready
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(IN_FLIGHT)
             .try_flatten()
-            .try_for_each_concurrent(AT_ONCE, async |(number, pod)| {
+            .try_for_each_concurrent(IN_FLIGHT, async |(number, pod)| {
                 bare.open_for(pod, &limit_name(number)).await
             })
             .await
@@ -179,7 +184,7 @@ pub(super) async fn create_limits(
             let limit = ConcurrencyLimit::new(&limit_name(number), spec);
             api.create(&PostParams::default(), &limit).await.map(|_| ())
         })
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(IN_FLIGHT)
         .try_collect::<()>()
         .await?;
     Ok(())
@@ -201,7 +206,7 @@ pub(super) async fn create_pods(
             uid: created.uid().unwrap_or_default(),
         })
     });
-    created.buffered(AT_ONCE).try_collect().await
+    created.buffered(IN_FLIGHT).try_collect().await
 }
 
 /// A pod that waits for the limit of this number.

@@ -17,12 +17,12 @@ use super::Result;
 /// Name of the limit that all parts use.
 pub(super) const LIMIT: &str = "gpu";
 /// Maximum number of requests in flight where only the outcome matters, and not the speed.
-const HURRY: usize = 16;
-/// Writes count as ended when there was none for this long. It is longer than the controller may delay a new count of
+const SETUP_CONCURRENCY: usize = 16;
+/// Writes count as finished after this long without one. It is longer than the controller may delay a new count of
 /// waiting requests.
 const QUIET: Duration = Duration::from_secs(6);
-/// How long anything that is waited for may take.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// Timeout for [`eventually`].
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(super) struct Stage {
     pub(super) plane: ControlPlane,
@@ -83,10 +83,10 @@ impl Stage {
         self.plane.directory()
     }
 
-    /// Processor time that the API server has taken so far.
+    /// CPU time that the API server has used so far.
     pub(super) fn server_cpu_seconds(&self) -> Result<f64> {
         let id = self.plane.process_id(Component::ApiServer);
-        cpu_seconds(id.ok_or("the API server has ended")?)
+        cpu_seconds(id.ok_or("the API server has exited")?)
     }
 
     /// Writes to these kinds so far, by the server's own count.
@@ -98,11 +98,11 @@ impl Stage {
         Ok(counts.map(|(_, count)| count).sum())
     }
 
-    /// Waits until nothing more is written to these kinds, and gives the count.
+    /// Waits until nothing more is written to these kinds, and returns the count.
     pub(super) async fn quiet(&self, resources: &[&str]) -> Result<u64> {
         let mut last = self.writes(resources).await?;
         let mut since = Instant::now();
-        eventually("the writes to end", async || {
+        eventually("the writes to stop", async || {
             let now = self.writes(resources).await?;
             if now != last {
                 (last, since) = (now, Instant::now());
@@ -121,7 +121,7 @@ impl Stage {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// Creates the limit and waits until it gives out slots.
+    /// Creates the limit and waits until it can grant slots.
     pub(super) async fn create_limit(&self, namespace: &str, slots: usize) -> Result<()> {
         let spec = ConcurrencyLimitSpec::with_slots(i32::try_from(slots)?);
         let limit = ConcurrencyLimit::new(LIMIT, spec);
@@ -140,7 +140,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until the limit's status is as wanted.
+    /// Waits until the limit's status satisfies `wanted`.
     pub(super) async fn limit_has(
         &self,
         namespace: &str,
@@ -157,7 +157,8 @@ impl Stage {
 
     /// Creates pods that wait for the limit.
     pub(super) async fn create_pods(&self, namespace: &str, count: usize) -> Result<Vec<BenchPod>> {
-        self.create_all(namespace, &gated_pod(), count, HURRY).await
+        self.create_all(namespace, &gated_pod(), count, SETUP_CONCURRENCY)
+            .await
     }
 
     /// Creates copies of a pod, with `at_once` requests in flight.
@@ -195,7 +196,7 @@ impl Stage {
                 let name: String = pod.into();
                 api.delete(&name, &now).await.map(drop)
             })
-            .buffer_unordered(HURRY)
+            .buffer_unordered(SETUP_CONCURRENCY)
             .try_collect::<()>()
             .await?;
         Ok(())
@@ -211,7 +212,7 @@ pub(super) fn gated_pod() -> Value {
     pod
 }
 
-/// A pod that has nothing to do with Sluice.
+/// A pod unrelated to Sluice.
 pub(super) fn plain_pod() -> Value {
     json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -223,36 +224,36 @@ pub(super) fn plain_pod() -> Value {
     })
 }
 
-/// Processor time that a process has taken so far, its own and the kernel's for it.
+/// CPU time that a process has used so far, user plus system.
 pub(super) fn cpu_seconds(process: u32) -> Result<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The name in brackets may hold anything; utime and stime are fields 14 and 15, in hundredths of a second.
+    // The name in parentheses may contain anything; utime and stime are fields 14 and 15, in hundredths of a second.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<f64>);
     Ok(ticks.sum::<Result<f64, _>>()? / 100.0)
 }
 
-/// Resident memory of a process, in MiB: the present value, and the highest so far.
+/// Resident memory of a process, in MiB: current and peak.
 pub(super) fn memory(process: u32) -> Result<(f64, f64)> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let field = |name: &str| {
         let line = status.lines().find_map(|line| line.strip_prefix(name))?;
         line.trim().strip_suffix(" kB")?.parse::<f64>().ok()
     };
-    let now = field("VmRSS:").ok_or("/proc does not say VmRSS")?;
-    let most = field("VmHWM:").ok_or("/proc does not say VmHWM")?;
+    let now = field("VmRSS:").ok_or("/proc status has no VmRSS")?;
+    let most = field("VmHWM:").ok_or("/proc status has no VmHWM")?;
     Ok((now / 1024.0, most / 1024.0))
 }
 
-/// Waits until a condition holds, looking every 20 ms.
+/// Waits until a condition holds, polling every 20 ms.
 pub(super) async fn eventually(
     what: &str,
     mut condition: impl AsyncFnMut() -> Result<bool>,
 ) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition().await? {
         if Instant::now() > deadline {
-            return Err(format!("waited {PATIENCE:?} in vain for {what}").into());
+            return Err(format!("timed out after {TIMEOUT:?} waiting for {what}").into());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -1,8 +1,8 @@
 //! Part (l): what a status write of a limit costs the API server, against the same write of a kind without rules, and of one
 //! without a schema.
 //!
-//! The kinds are copies of `ConcurrencyLimit` in groups of their own, so that all three are on one server and take turns.
-//! In each write one holder goes and another comes. The result is the server's processor time, because it depends least on
+//! The kinds are copies of `ConcurrencyLimit` in separate API groups, so that all three are on one server and take turns.
+//! In each write one holder is replaced. The result is the server's CPU time, because it depends least on
 //! what else runs on the machine.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -18,13 +18,13 @@ use super::stage::{Stage, eventually};
 
 /// Numbers of holders.
 const LEASES: [usize; 3] = [1, 20, 200];
-/// The kinds: what is taken away from the schema, and the group of the copy.
+/// The kinds: what is removed from the schema, and the group of the copy.
 const KINDS: [(&str, &str); 3] = [
     ("as shipped", "shipped.example.com"),
     ("without rules", "no-rules.example.com"),
     ("without a schema", "no-schema.example.com"),
 ];
-/// Writes of one turn, and turns of each kind.
+/// Writes per turn, and turns per kind.
 const WRITES: usize = 30;
 const TURNS: usize = 7;
 /// Slots of each limit.
@@ -46,8 +46,8 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         }
         let mut costs = KINDS.map(|_| Vec::new());
         for turn in 0..TURNS {
-            for place in 0..KINDS.len() {
-                let kind = (turn + place) % KINDS.len();
+            for offset in 0..KINDS.len() {
+                let kind = (turn + offset) % KINDS.len();
                 let cpu = stage.server_cpu_seconds()?;
                 limits[kind].write(WRITES).await?;
                 let cpu = stage.server_cpu_seconds()? - cpu;
@@ -56,7 +56,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         }
         let costs = costs.map(median);
         for ((what, _), cost) in KINDS.into_iter().zip(costs) {
-            let what = format!("(l) {leases} leases: server's processor time for a write, {what}");
+            let what = format!("(l) {leases} leases: server CPU time per write, {what}");
             report.add(what, cost, "ms", Goal::None);
         }
         let [shipped, _, bare] = costs;
@@ -91,7 +91,7 @@ async fn install(stage: &Stage, what: &str, group: &str) -> Result<()> {
     .await
 }
 
-/// The recursion is only as deep as our own schema.
+/// The recursion is only as deep as Sluice's schema.
 fn remove_rules(schema: &mut Value) {
     if let Some(schema) = schema.as_object_mut() {
         schema.remove("x-kubernetes-validations");
@@ -100,9 +100,9 @@ fn remove_rules(schema: &mut Value) {
 }
 
 fn api(stage: &Stage, group: &str) -> Api<DynamicObject> {
-    let ours = ApiResource::erase::<ConcurrencyLimit>(&());
-    let kind = GroupVersionKind::gvk(group, &ours.version, &ours.kind);
-    let resource = ApiResource::from_gvk_with_plural(&kind, &ours.plural);
+    let original = ApiResource::erase::<ConcurrencyLimit>(&());
+    let kind = GroupVersionKind::gvk(group, &original.version, &original.kind);
+    let resource = ApiResource::from_gvk_with_plural(&kind, &original.plural);
     Api::namespaced_with(stage.client.clone(), "default", &resource)
 }
 
@@ -129,7 +129,7 @@ impl Limit {
         })
     }
 
-    /// Writes its status so many times.
+    /// Writes its status `times` times.
     async fn write(&mut self, times: usize) -> Result<()> {
         let name = self.object.metadata.name.clone().unwrap_or_default();
         for _ in 0..times {
@@ -143,7 +143,7 @@ impl Limit {
         Ok(())
     }
 
-    /// The next status as the controller would write it: the oldest holder has gone, and another has come.
+    /// The next status as the controller would write it: a new holder replaces the oldest.
     fn next_status(&mut self) -> Value {
         let (before, first) = (self.writes, FIRST_TOKEN + self.writes);
         self.writes += 1;

@@ -1,8 +1,8 @@
-//! Part (g): two controllers take turns; the leader is killed, or told to stop, while many pods wait and hold.
+//! Part (g): failover between two controllers. The leader is killed or stopped while many pods wait and hold slots.
 //!
 //! Measured from the signal to the first gate that the next leader opens, and after SIGKILL also from the moment when the
-//! Lease has run out. The slot for this gate is added only after the old leader has gone, so that the old leader cannot
-//! grant it. The time includes all that a new leader reads before it grants.
+//! Lease expires. The slot for this gate is added only after the old leader has exited, so that the old leader cannot
+//! grant it. The time includes everything that a new leader reads before it grants.
 
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,16 @@ use super::report::{Goal, Report, median};
 use super::stage::Stage;
 
 const WAITING: usize = 10_000;
-/// Pods that hold: a status has room for 1,000 leases, and each takeover adds one.
+/// Pods that hold slots: a status fits 1,000 leases, and each takeover adds one.
 const HOLDING: usize = 990;
-/// Takeovers by each signal.
+/// Takeovers per signal.
 const ROUNDS: usize = 3;
-/// The default duration of a lease, and what a takeover may take beyond it.
+/// The default duration of a lease, and the extra time allowed for a takeover.
 const LEASE_SECONDS: f64 = 3.0;
 const BEYOND_SECONDS: f64 = 2.0;
-/// What the first grant may take after the Lease has run out.
+/// Time allowed for the first grant after the Lease expires.
 const AFTER_LEASE_SECONDS: f64 = 0.3;
-/// Live reads of pods that a takeover may cost: one for each holder in doubt, and here there is none.
+/// Live reads of pods that a takeover may cost: one for each holder whose state is unknown, and here there is none.
 const READS_MAX: f64 = 10.0;
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
@@ -46,7 +46,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         for _ in 0..ROUNDS {
             let before = pod_reads(stage).await?;
             let lease = LeaseWatch::start(stage, &namespace).await?;
-            // The leader renews once a second.
+            // The leader renews once per second.
             tokio::time::sleep(Duration::from_secs(2)).await;
             let mut observer = Observer::start(stage, &namespace).await?;
             let start = Instant::now();
@@ -59,7 +59,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
             let first = observer.next().await?.at;
             took.push((first - start).as_secs_f64());
             if signal == "SIGKILL" {
-                after_lease.push((first - lease.ran_out()?).as_secs_f64());
+                after_lease.push((first - lease.expired_at()?).as_secs_f64());
             }
             leader = follower;
             leader.leads().await?;
@@ -75,7 +75,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
         report.add(format!("{what}, max"), most, "s", Goal::AtMost(goal));
         if signal == "SIGKILL" {
             let goal = Goal::AtMost(AFTER_LEASE_SECONDS);
-            let what = format!("(g) {signal}: from the end of the Lease to the first grant, p50");
+            let what = format!("(g) {signal}: Lease expiry to first grant, p50");
             report.add(what, median(after_lease), "s", goal);
         }
         let most = reads.iter().copied().fold(0.0, f64::max);
@@ -87,7 +87,7 @@ pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     stage.delete_pods(&namespace, created).await
 }
 
-/// Reads of single pods that the API server has answered; only the controllers make any.
+/// Reads of single pods that the API server has served; only the controllers send any.
 async fn pod_reads(stage: &Stage) -> Result<u64> {
     let requests = stage.plane.api_requests().await?;
     let counts = requests

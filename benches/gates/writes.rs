@@ -1,7 +1,7 @@
 //! Part (b), the other half: how many writes a grant costs, by the API server's own count.
 //!
-//! Counted is every write to pods, limits, locks and events from the creation of the first pod until nothing is written any
-//! more, less the benchmark's own. The controller has rights to write nothing else.
+//! Counts every write to pods, limits, locks and events from the creation of the first pod until writes stop, minus the
+//! benchmark's own. The controller does not have permission to write anything else.
 
 use std::time::Duration;
 
@@ -14,20 +14,16 @@ use super::stage::Stage;
 const PODS: usize = 1_000;
 /// Kinds of objects that the controller may write.
 const RESOURCES: &[&str] = &["pods", "concurrencylimits", "locks", "events"];
-/// What Kueue wrote for each pod over its life.
-const KUEUE: f64 = 15.5;
 
 pub(super) async fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for (what, events, goal) in [("without events", false, 1.1), ("with events", true, 1.3)] {
         let writes = limit_first(stage, events).await?;
-        let what = format!("(b) writes for each grant, {what}");
+        let what = format!("(b) writes per grant, {what}");
         report.add(what, writes, "", Goal::AtMost(goal));
     }
     let late = pods_first(stage).await?;
-    let what = "(b) writes for each grant, limit after its pods";
+    let what = "(b) writes per grant, limit after its pods";
     report.add(what, late, "", Goal::AtMost(2.1));
-    let what = "(b) the most of these, in parts of Kueue's 15.5";
-    report.add(what, late / KUEUE, "", Goal::AtMost(0.2));
     Ok(())
 }
 

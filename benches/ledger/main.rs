@@ -1,13 +1,13 @@
-//! Decisions a second of the ledger alone, with 100 to 100,000 waiters: `cargo bench --bench ledger`.
+//! Decisions per second of the ledger alone, with 100 to 100,000 waiters: `cargo bench --bench ledger`.
 //!
-//! One decision is the whole life of a pod, as the shell reports it: the pod is created, its leases are written, its gate
-//! is removed, it is seen again, it ends, its slots go to the next pod, and it is deleted. All answers come immediately and
-//! cost nothing, and only the time inside the ledger is counted. The benchmark shows that a decision does not cost more
-//! when more pods wait.
+//! One decision is the whole lifecycle of a pod, as the shell reports it: the pod is created, its leases are written, its
+//! gate is removed, it is observed again, it terminates, its slots go to the next pod, and it is deleted. All responses are
+//! immediate and cost nothing, and only the time inside the ledger is counted. The benchmark shows that a decision does not
+//! cost more when more pods wait.
 
 #[expect(
     dead_code,
-    reason = "the report serves all benchmarks, and this one needs a part of it"
+    reason = "shared by all benchmarks; this one uses only part of it"
 )]
 #[path = "../report/mod.rs"]
 mod report;
@@ -16,34 +16,34 @@ mod server;
 use report::{Goal, Report, median, rate};
 use server::Server;
 
-/// Numbers of pods that wait all the time.
+/// Queue lengths, which stay constant during a run.
 const WAITERS: [usize; 4] = [100, 1_000, 10_000, 100_000];
 /// Slots of the limit in the first part. All of them are always held.
 const FEW_SLOTS: usize = 10;
-/// Slots in the second part; as many as a status has room for.
+/// Slots in the second part; the maximum number of leases in a status.
 const MANY_SLOTS: usize = 1_000;
 /// Slots in the comparison of a named limit with an unnamed one.
 const NAMED_SLOTS: usize = 200;
 /// Waiting pods in that comparison.
 const NAMED_WAITERS: usize = 1_000;
-/// Decisions of one round; a multiple of the slots.
+/// Decisions per round; a multiple of the slots.
 const DECISIONS: usize = 2_000;
-/// Rounds for each number of waiting pods. The numbers take turns, so that a busy moment of the machine affects all alike.
+/// Rounds for each number of waiting pods. Rounds are interleaved, so that a load spike affects all sizes equally.
 const ROUNDS: usize = 5;
-/// The cost counts as constant if the rate with the most waiting pods is at least this part of the rate with the fewest.
+/// The cost counts as constant if the rate with the most waiting pods is at least this fraction of the rate with the fewest.
 const FLAT: f64 = 0.8;
 
 fn main() {
     let mut report = Report::default();
     measure(
         &mut report,
-        "one end at a time, 10 slots",
+        "one termination at a time, 10 slots",
         FEW_SLOTS,
         end_one_at_a_time,
     );
     measure(
         &mut report,
-        "1,000 ends at once, 1,000 slots",
+        "1,000 simultaneous terminations, 1,000 slots",
         MANY_SLOTS,
         |server| {
             for _ in 0..DECISIONS / MANY_SLOTS {
@@ -68,7 +68,7 @@ fn measure(report: &mut Report, what: &str, slots: usize, decide: impl Fn(&mut S
             let before = server.time_in_ledger;
             decide(server);
             rates.push(rate(DECISIONS, server.time_in_ledger - before));
-            assert_eq!(server.holders(), slots, "a slot lies idle");
+            assert_eq!(server.holders(), slots, "a slot is idle");
         }
     }
     let rates = rates.map(median);
@@ -96,7 +96,9 @@ fn named(report: &mut Report) {
         }
     }
     let [unnamed, named] = rates.map(median);
-    let mut report = report.about(format!("(e) one end at a time, {NAMED_SLOTS} slots: "));
+    let mut report = report.about(format!(
+        "(e) one termination at a time, {NAMED_SLOTS} slots: "
+    ));
     report.note("decisions, unnamed", unnamed, "/s");
     report.note("decisions, named", named, "/s");
     report.note("named / unnamed", named / unnamed, "");
@@ -119,7 +121,7 @@ fn edit(report: &mut Report) {
             server.resize(FEW_SLOTS + more);
             (server.time_in_ledger - before).as_secs_f64() * 1_000.0
         });
-        let what = format!("(e) the limit is edited: {waiters} waiters");
+        let what = format!("(e) limit edit: {waiters} waiters");
         report.add(what, median(times), "ms", Goal::None);
     }
 }

@@ -1,4 +1,4 @@
-//! A ledger whose time is measured, and an API server in memory that answers everything immediately.
+//! A ledger whose time is measured, and an in-memory API server that responds immediately.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use sluice::ledger::{
 
 /// When the first pod arrives: 2026-11-21, in microseconds.
 const START: u64 = 1_795_219_200_000_000;
-/// Time in milliseconds after which the ledger has sent all that it tells people about waiting pods.
+/// Time in milliseconds after which the ledger has sent all informational updates about waiting pods.
 const QUIET: u64 = 120_000;
 
 pub(super) struct Server {
@@ -56,24 +56,24 @@ impl Server {
             time_in_ledger: Duration::ZERO,
         };
         let limit = server.create_limit(spec);
-        server.tell([limit]);
+        server.deliver([limit]);
         for _ in 0..waiters + slots {
             server.create();
         }
-        for pod in server.news() {
-            server.hear(pod);
+        for pod in server.watch_events() {
+            server.handle(pod);
         }
-        server.tell([Command::Lead { epoch: Epoch(1) }]);
-        // The ledger tells people about waiting pods now, before anything is measured.
+        server.deliver([Command::Lead { epoch: Epoch(1) }]);
+        // The ledger sends its informational updates about waiting pods now, before anything is measured.
         for _ in 0..QUIET / 1_000 {
             server.passed += 1_000;
-            server.tell([Command::Tick]);
+            server.deliver([Command::Tick]);
         }
         assert_eq!(server.held.len(), slots, "all slots are taken");
         server
     }
 
-    /// The limit was there before its pods: an earlier controller has counted its holders.
+    /// The limit predates its pods: a previous controller has counted its holders.
     fn create_limit(&mut self, spec: LimitSpec) -> Command {
         // Format 3 without names would mean that a rollback has dropped them.
         let schema = if spec.names.is_some() {
@@ -101,10 +101,10 @@ impl Server {
         self.held.len()
     }
 
-    /// A pod is created.
+    /// Creates a pod.
     pub(super) fn arrive(&mut self) {
         self.create();
-        self.tell([]);
+        self.deliver([]);
     }
 
     fn create(&mut self) {
@@ -120,12 +120,12 @@ impl Server {
         });
     }
 
-    /// The pod that has held longest ends and is deleted.
+    /// Terminates and deletes the oldest holder.
     pub(super) fn end_oldest_holder(&mut self) {
         self.end(1);
     }
 
-    /// All holders end at the same time, and are then deleted at the same time.
+    /// Terminates all holders in one batch, then deletes them in one batch.
     pub(super) fn end_all_holders(&mut self) {
         self.end(self.held.len());
     }
@@ -137,47 +137,48 @@ impl Server {
             view.progress.phase = PodPhase::Terminal;
             self.server.put_pod(view);
         }
-        self.tell([]);
+        self.deliver([]);
         for uid in &ended {
             self.server.delete_pod(uid);
         }
-        self.tell([]);
+        self.deliver([]);
     }
 
-    /// The limit gets another number of slots.
+    /// Sets the limit's number of slots.
     pub(super) fn resize(&mut self, slots: usize) {
         self.server
             .edit_spec(&limit("gpu"), |spec| spec.capacity = slots as u64);
-        self.tell([]);
+        self.deliver([]);
     }
 
-    /// The new changes on the server, as the watches show them.
-    fn news(&mut self) -> VecDeque<Command> {
+    /// Drains the server's changes as watch events.
+    fn watch_events(&mut self) -> VecDeque<Command> {
         let entries = self.server.log.drain(..);
         entries.filter_map(|entry| entry.change.news()).collect()
     }
 
-    /// Passes these commands and all changes on the server to the ledger, and answers all that the ledger then asks for.
-    fn tell(&mut self, news: impl IntoIterator<Item = Command>) {
-        let mut news: VecDeque<Command> = news.into_iter().chain(self.news()).collect();
-        while let Some(command) = news.pop_front() {
-            self.hear(command);
-            // As the driver does it: a batch of news, then all effects.
-            if !news.is_empty() {
+    /// Passes these commands and all changes on the server to the ledger, and responds to the resulting requests.
+    fn deliver(&mut self, commands: impl IntoIterator<Item = Command>) {
+        let mut commands: VecDeque<Command> =
+            commands.into_iter().chain(self.watch_events()).collect();
+        while let Some(command) = commands.pop_front() {
+            self.handle(command);
+            // Like the driver: a batch of commands, then all effects.
+            if !commands.is_empty() {
                 continue;
             }
             let start = Instant::now();
             let effects: Vec<Effect> = std::iter::from_fn(|| self.ledger.poll_effect()).collect();
             self.time_in_ledger += start.elapsed();
             for effect in effects {
-                // The answer comes first, then what a watch shows.
-                news.extend(self.server.answer(&effect));
-                news.extend(self.news());
+                // The response comes first, then the watch events.
+                commands.extend(self.server.answer(&effect));
+                commands.extend(self.watch_events());
             }
         }
     }
 
-    fn hear(&mut self, command: Command) {
+    fn handle(&mut self, command: Command) {
         if let Command::RequestPatched {
             uid,
             patch: PatchKind::OpenGate,
@@ -192,7 +193,7 @@ impl Server {
         self.time_in_ledger += start.elapsed();
     }
 
-    /// The present time. It moves on by the time that the ledger takes, so that the ledger does its periodic work as often
+    /// The current time. It advances by the time that the ledger takes, so that the ledger does its periodic work as often
     /// as usual.
     fn now(&self) -> Now {
         let spent = u64::try_from(self.time_in_ledger.as_millis()).unwrap_or(u64::MAX);

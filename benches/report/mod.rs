@@ -14,7 +14,7 @@ pub(crate) enum Goal {
     None,
 }
 
-/// Figures, in the order in which they were found.
+/// Figures, in the order in which they were added.
 #[derive(Default)]
 pub(crate) struct Report {
     lines: Vec<Line>,
@@ -52,7 +52,7 @@ impl Report {
         About { report: self, what }
     }
 
-    /// Prints all figures below each other, and the machine.
+    /// Prints all figures as a table, followed by a description of the machine.
     pub(crate) fn print(&self) {
         println!("\n{:72} {:>10} {:8} {:>9}", "", "measured", "", "goal");
         for line in &self.lines {
@@ -109,13 +109,13 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     percentile(values, 0.5)
 }
 
-/// The value that this part of all values does not exceed. NaN if there are no values.
+/// The value that this fraction of all values does not exceed. NaN if there are no values.
 pub(crate) fn percentile(values: impl IntoIterator<Item = f64>, part: f64) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
-    let place = (values.len() as f64 * part) as usize;
+    let index = (values.len() as f64 * part) as usize;
     let last = values.len().saturating_sub(1);
-    values.get(place.min(last)).copied().unwrap_or(f64::NAN)
+    values.get(index.min(last)).copied().unwrap_or(f64::NAN)
 }
 
 /// A time in milliseconds.
@@ -123,7 +123,7 @@ pub(crate) fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// The rate for each second, if `count` things happen in `time`.
+/// The rate per second of `count` events in `time`.
 pub(crate) fn rate(count: usize, time: Duration) -> f64 {
     count as f64 / time.as_secs_f64()
 }
