@@ -2958,6 +2958,9 @@ spec:
   matchConditions:
   # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
   # removed, so checking oldObject is enough.
+  #
+  # Outside the cage, every validation concerns a change to the annotations, labels, finalizers or gates. A kubelet's
+  # status update changes none of them, and skips the validations.
   - name: concerns-sluice
     expression: >-
       request.userInfo.username in ['system:serviceaccount:sluice-system:sluice', 'system:serviceaccount:sluice-system:sluice-cleanup']
@@ -2969,6 +2972,10 @@ spec:
         || has(object.metadata.finalizers) && object.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
         || has(oldObject.metadata.finalizers) && oldObject.metadata.finalizers.exists(k, k.startsWith('sluice.dev/'))
         || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+      && (object.metadata.?annotations != oldObject.metadata.?annotations
+        || object.metadata.?labels != oldObject.metadata.?labels
+        || object.metadata.?finalizers != oldObject.metadata.?finalizers
+        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates)
   # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   - name: caged

@@ -28,6 +28,9 @@ spec:
   matchConditions:
   # A single condition: the API server evaluates every condition, but short-circuits within each. Gates can only be
   # removed, so checking oldObject is enough.
+  #
+  # Outside the cage, every validation concerns a change to the annotations, labels, finalizers or gates. A kubelet's
+  # status update changes none of them, and skips the validations.
   - name: concerns-sluice
     expression: >-
       {{ include "sluice.ourAccounts" . }}
@@ -39,6 +42,10 @@ spec:
         || {{ include "sluice.hasOurs" "object.metadata.finalizers" }}
         || {{ include "sluice.hasOurs" "oldObject.metadata.finalizers" }}
         || has(oldObject.spec.schedulingGates) && oldObject.spec.schedulingGates.exists(g, g.name == 'sluice.dev/slots'))
+      && (object.metadata.?annotations != oldObject.metadata.?annotations
+        || object.metadata.?labels != oldObject.metadata.?labels
+        || object.metadata.?finalizers != oldObject.metadata.?finalizers
+        || object.spec.?schedulingGates != oldObject.spec.?schedulingGates)
   # The API server sets up every variable for every pod, even if it is unused, so keep their number small.
   variables:
   - name: caged
