@@ -89,7 +89,10 @@ impl Limit {
     /// Returns the amount of this holder's durable lease that remains after all queued and
     /// in-flight changes.
     pub(super) fn retained_amount(&self, uid: &Uid) -> Option<Amount> {
-        let lease = self.held.get(uid)?;
+        self.retained_of(uid, self.held.get(uid)?)
+    }
+
+    fn retained_of(&self, uid: &Uid, lease: &Lease) -> Option<Amount> {
         let sent = self.in_flight.as_ref().and_then(|it| it.removes.get(uid));
         match self.removes.get(uid).or(sent) {
             Some(release) => release.retained,
@@ -99,8 +102,8 @@ impl Limit {
 
     /// Iterates over the durable leases that are not being released, with the retained amounts.
     pub(crate) fn retained(&self) -> impl Iterator<Item = (&Uid, Amount)> {
-        let holders = self.held.keys();
-        holders.filter_map(|uid| Some((uid, self.retained_amount(uid)?)))
+        let leases = self.held.iter();
+        leases.filter_map(|(uid, lease)| Some((uid, self.retained_of(uid, lease)?)))
     }
 
     /// Recomputes the totals from the durable, queued and in-flight leases.
@@ -110,7 +113,7 @@ impl Limit {
             |uid: &Uid| in_flight.is_some_and(|in_flight| in_flight.adds.contains_key(uid));
         let durable = self.held.iter();
         let durable =
-            durable.filter_map(|(uid, held)| Some((&held.namespace, self.retained_amount(uid)?)));
+            durable.filter_map(|(uid, held)| Some((&held.namespace, self.retained_of(uid, held)?)));
         let sent = in_flight.into_iter().flat_map(|in_flight| &in_flight.adds);
         let sent = sent.filter(|(uid, _)| self.retained_amount(uid).is_none());
         let queued = self.adds.iter();
