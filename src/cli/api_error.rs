@@ -4,6 +4,11 @@ use std::error::Error;
 
 use crate::client::Denial;
 
+/// Returns `true` if the API server responded with 403 Forbidden.
+pub(super) fn is_forbidden(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 403)
+}
+
 /// Returns the server's error message, or the reason the server was unreachable.
 pub(super) fn describe(error: &kube::Error) -> String {
     let status = match error {

@@ -122,7 +122,7 @@ impl CliError {
 
     /// Returns `true` if the API server responded with 403 Forbidden.
     pub(super) fn is_forbidden(&self) -> bool {
-        matches!(self, Self::Server { source: kube::Error::Api(status), .. } if status.code == 403)
+        matches!(self, Self::Server { source, .. } if api_error::is_forbidden(source))
     }
 
     /// Returns `true` if the object or its resource type does not exist.

@@ -8,6 +8,7 @@ use kube::runtime::watcher::{self, Event};
 use super::detail_loader::DetailCache;
 use super::history::History;
 use super::rates::ObservedLimit;
+use crate::cli::api_error;
 use crate::cli::query::controller_health::Controllers;
 use crate::cli::query::request::RequestInfo;
 use crate::controller::lists::Listable;
@@ -153,7 +154,7 @@ impl<T> Reflector<T> {
 }
 
 fn is_forbidden(error: &watcher::Error) -> bool {
-    matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status)) if status.code == 403)
+    matches!(error, watcher::Error::InitialListFailed(cause) if api_error::is_forbidden(cause))
 }
 
 fn set<T>(objects: &mut ObjectMap<T>, key: ObjectKey, object: Option<T>) {

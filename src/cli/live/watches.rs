@@ -22,6 +22,7 @@ use super::history::SAMPLE_INTERVAL;
 use super::rates::ObservedLimit;
 use super::server_health;
 use crate::api::{ConcurrencyLimit, Lock, SlotClaim, names};
+use crate::cli::api_error::is_forbidden;
 use crate::cli::args::Scope;
 use crate::cli::args::connection;
 use crate::cli::error::{CliError, failed};
@@ -289,7 +290,7 @@ impl Live {
         let api = connection::api::<DynamicObject>(&self.client, &source.1(), namespace);
         match api.list(&ListParams::default().limit(1)).await {
             Ok(_) => Ok(true),
-            Err(kube::Error::Api(status)) if status.code == 403 => Ok(false),
+            Err(error) if is_forbidden(&error) => Ok(false),
             Err(error) => Err(failed(format!("failed to list {}", source.0), error)),
         }
     }

@@ -76,9 +76,9 @@ pub(in crate::cli) enum ReadFailure {
 
 impl From<kube::Error> for ReadFailure {
     fn from(error: kube::Error) -> Self {
-        match error {
-            kube::Error::Api(status) if status.code == 403 => Self::Forbidden,
-            other => Self::Server(api_error::describe(&other)),
+        match api_error::is_forbidden(&error) {
+            true => Self::Forbidden,
+            false => Self::Server(api_error::describe(&error)),
         }
     }
 }

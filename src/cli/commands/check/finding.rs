@@ -69,9 +69,9 @@ impl Finding {
     /// `Failed`.
     pub(super) fn from_error(check: &'static str, error: &kube::Error) -> Self {
         let message = api_error::describe(error);
-        let result = match error {
-            kube::Error::Api(status) if status.code == 403 => CheckStatus::Unknown,
-            _ => CheckStatus::Failed,
+        let result = match api_error::is_forbidden(error) {
+            true => CheckStatus::Unknown,
+            false => CheckStatus::Failed,
         };
         Self {
             result,

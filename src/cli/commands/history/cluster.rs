@@ -9,7 +9,7 @@ use kube::api::{ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::reader::{InputError, Reader};
-use crate::cli::api_error;
+use crate::cli::api_error::{self, is_forbidden};
 use crate::cli::error::{CliError, failed};
 use crate::cli::objects::namespaced_name;
 
@@ -56,7 +56,7 @@ pub(super) async fn read(
                 read_any = true;
                 continue;
             };
-            if matches!(&error, LogError::Request(it) if is_denied(it)) {
+            if matches!(&error, LogError::Request(it) if is_forbidden(it)) {
                 return Err(denied(namespace));
             }
             let which = if previous { "previous log" } else { "log" };
@@ -83,7 +83,7 @@ pub(super) async fn read(
 async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliError> {
     let mut found = match pods.list(&ListParams::default().labels(LABELS)).await {
         Ok(found) => found.items,
-        Err(error) if is_denied(&error) => return Err(denied(namespace)),
+        Err(error) if is_forbidden(&error) => return Err(denied(namespace)),
         Err(error) => {
             return Err(failed(
                 format!("failed to list pods in namespace {namespace}"),
@@ -102,10 +102,6 @@ async fn controllers(pods: &Api<Pod>, namespace: &str) -> Result<Vec<Pod>, CliEr
         ))),
         false => Ok(found),
     }
-}
-
-fn is_denied(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.code == 403)
 }
 
 fn denied(namespace: &str) -> CliError {
