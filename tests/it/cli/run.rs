@@ -277,7 +277,7 @@ async fn every_outcome_of_run_has_its_exit_code() {
     // While a command waits, `sluice` says who holds the slot. A signal ends the wait.
     let waiting = Running::start(&world, slots, "echo ran");
     world.waiting("gpu", 1).await;
-    let held = "1 of 1 slots are held by claim ";
+    let held = "waiting for gpu: 1 of 1 slots are held by claim-";
     waiting.says(&world, held).await;
     waiting.signal("-TERM");
     let (status, out, said) = waiting.end();

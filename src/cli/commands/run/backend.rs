@@ -295,6 +295,10 @@ impl Backend {
             Some(reason) => reason,
             None => self.obstacles(&request, waited, detail).await,
         };
+        let reason = match (detail, request.mentions.as_slice()) {
+            (Detail::Full, [only]) => without_subject(&reason, only),
+            _ => &reason,
+        };
         // Holder descriptions come from other users and must be escaped.
         printable(&format!("{prefix}: {reason}"))
     }
@@ -336,6 +340,16 @@ impl Backend {
             ));
         }
     }
+}
+
+/// Removes a leading `lock deploy: ` from a reason, for a message that has already named the key.
+fn without_subject<'a>(reason: &'a str, mention: &Mention) -> &'a str {
+    let kind = match mention.kind() {
+        MentionKind::Lock => "lock",
+        _ => "limit",
+    };
+    let subject = format!("{kind} {}: ", key(mention));
+    reason.strip_prefix(&subject).unwrap_or(reason)
 }
 
 /// Builds the equivalent SDK request.
