@@ -145,7 +145,10 @@ pub(in crate::cli) async fn run(arguments: Arguments) -> Result<(), CliError> {
         };
         let names = arguments.names.as_ref();
         let names = names.map(|it| format!(" (names: {})", named_slots::summary(it.names())));
-        format!("{target} created{with}{}\n", names.unwrap_or_default())
+        let refill = arguments.decay.as_ref();
+        let refill = refill.map(|rate| format!(" and a refill rate of {}", rate.trim()));
+        let (names, refill) = (names.unwrap_or_default(), refill.unwrap_or_default());
+        format!("{target} created{with}{names}{refill}\n")
     };
     arguments.output.one(&created, text)
 }

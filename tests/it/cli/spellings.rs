@@ -23,7 +23,9 @@ fn check(world: &World, cases: &[(&str, i32, &str, &str)]) {
 async fn the_spellings_of_kubectl_and_the_sdks_work() {
     let world = World::with_limit("cli-spellings", "gpu", 1).await;
     world.lock("deploy").await;
-    world.sluice("create api --slots 10 --decay 1/hour");
+    let created = world.sluice("create api --slots 10 --decay 1/hour");
+    let settings = "api created with 10 slots and a refill rate of 1/hour\n";
+    assert!(created.ends_with(settings), "{created}");
     world.sluice("create tokens --slots 100 --decay 100/d");
     let acquire = "sluice -n $NS release claim/$(sluice -n $NS acquire --parent $$ --slots gpu)";
     #[rustfmt::skip]
