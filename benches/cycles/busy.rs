@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
-use sluice::client::Client;
+use sluice::client::{AcquireError, Client};
 use tokio::task::JoinSet;
 
 use super::Result;
@@ -46,8 +46,9 @@ impl Busy {
                 while !stop.load(Ordering::Relaxed) {
                     // The timeout lets a task stop even while it waits for a paused limit.
                     let request = client.concurrency([LIMIT]).timeout(Duration::from_secs(2));
-                    let Ok(slots) = request.acquire().await else {
-                        continue;
+                    let slots = match request.acquire().await {
+                        Err(AcquireError::Timeout { .. }) => continue,
+                        result => result?,
                     };
                     times.push(Instant::now());
                     tokio::time::sleep(HOLDS).await;

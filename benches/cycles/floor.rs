@@ -91,6 +91,10 @@ async fn cycle(
         .await?;
     {
         let mut last = limit.lock().await;
+        // The API server does not store a status that is unchanged.
+        if let Some(status) = &mut last.status {
+            status.ledger.last_token += 1;
+        }
         *last = limits
             .replace_status(LIMIT, &PostParams::default(), &last)
             .await?;

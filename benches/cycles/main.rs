@@ -6,7 +6,7 @@
 //! | `r` | acquire and release by clients that acquire often; how long a pod waits when it competes with them |
 //! | `b` | the same clients while the leader is killed, when the limit is paused, and where they share it |
 //! | `t` | acquisitions from a rate limit by twenty clients |
-//! | `a` | the same with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
+//! | `a` | acquire and release with a claim for each acquisition, at 1, 4, 16 and 64 clients, against the baseline at equal concurrency |
 //! | `w` | API writes per cycle, alone and with 16 clients on 16 slots |
 //! | `h` | handoff: from the release of a holder to the next one's `acquire` returning, at 10 and 100 slots |
 //!

@@ -90,10 +90,12 @@ pub(super) async fn start(stage: &Stage, report: &mut Report) -> Result<()> {
     let (mut report, first) = (report.about(what), first.as_secs_f64());
     report.add("start to first grant", first, "s", Goal::AtMost(10.0));
     // The controller writes the number of waiting pods of each limit, for twenty limits per second.
-    for _ in 0..QUIET_ATTEMPTS {
-        if stage.quiet(&["concurrencylimits"]).await.is_ok() {
-            break;
+    let mut attempts = 1;
+    while let Err(error) = stage.quiet(&["concurrencylimits"]).await {
+        if attempts == QUIET_ATTEMPTS {
+            return Err(error);
         }
+        attempts += 1;
     }
     let cpu = controller.cpu_seconds()?;
     tokio::time::sleep(IDLE).await;
