@@ -8,10 +8,12 @@ use std::time::Instant;
 
 use super::Result;
 use super::limiter::{Limiter, Tool};
+use super::profile::{self, PROCESSES};
 use super::progress::Bindings;
-use super::report::{Goal, Report, median, rate};
+use super::report::{About, Goal, Report, median, rate};
 use super::stage::Stage;
 
+const TOOLS: [Tool; 3] = [Tool::Sluice, Tool::Dra, Tool::BareLoop];
 /// Pods and slots.
 const SIZES: [(usize, usize); 2] = [(40, 1), (300, 10)];
 /// The kinds whose writes are counted.
@@ -23,9 +25,11 @@ struct Round {
     writes_per_pod: f64,
     /// Pods that were bound more than twice the number of slots ahead of their queue position.
     out_of_turn: usize,
+    /// CPU time of each process while throughput is measured, in milliseconds.
+    cpu_per_pod: [f64; PROCESSES.len()],
 }
 
-/// Runs alternating rounds of both tools. `goal` applies to the ratio of their throughputs.
+/// Runs alternating rounds of all tools. `goal` applies to the ratio of Sluice's throughput to DRA's.
 pub(super) async fn compare(
     stage: &Stage,
     rates: &str,
@@ -34,32 +38,48 @@ pub(super) async fn compare(
     report: &mut Report,
 ) -> Result<()> {
     for (pods, slots) in SIZES {
-        let (mut sluice, mut dra) = (Vec::new(), Vec::new());
+        let mut results = [const { Vec::new() }; TOOLS.len()];
         for _ in 0..rounds {
-            sluice.push(round(stage, Tool::Sluice, pods, slots).await?);
-            dra.push(round(stage, Tool::Dra, pods, slots).await?);
+            for (tool, results) in TOOLS.into_iter().zip(&mut results) {
+                results.push(round(stage, tool, pods, slots).await?);
+            }
         }
-        let throughput = |rounds: &[Round]| median(rounds.iter().map(|it| it.pods_per_second));
         let mut report = report.about(format!("{rates}, {pods} pods, {slots} slots: "));
-        for (tool, rounds, order_goal) in [
-            (Tool::Sluice, &sluice, Goal::AtMost(0.0)),
-            (Tool::Dra, &dra, Goal::None),
-        ] {
-            report.note(&tool.to_string(), throughput(rounds), "pods/s");
-            let writes = median(rounds.iter().map(|it| it.writes_per_pod));
-            report.note(&format!("{tool}, writes per pod"), writes, "");
-            let worst = rounds.iter().map(|it| it.out_of_turn).max().unwrap_or(0);
-            let label = format!("{tool}, out of turn, worst round");
-            report.add(&label, worst as f64, "pods", order_goal);
+        for (tool, results) in TOOLS.into_iter().zip(&results) {
+            report_tool(&mut report, tool, results);
         }
-        let ratio = throughput(&sluice) / throughput(&dra);
-        report.add("Sluice / DRA", ratio, "", goal);
+        // Each ratio compares adjacent rounds, because the speed of a shared machine drifts.
+        let [sluice, dra, bare_loop] = &results;
+        let against_dra = |rounds: &[Round]| {
+            let pairs = rounds.iter().zip(dra);
+            median(pairs.map(|(it, dra)| it.pods_per_second / dra.pods_per_second))
+        };
+        report.add("Sluice / DRA", against_dra(sluice), "", goal);
+        report.note("bare loop / DRA", against_dra(bare_loop), "");
     }
     Ok(())
 }
 
+fn report_tool(report: &mut About<'_>, tool: Tool, rounds: &[Round]) {
+    let throughput = median(rounds.iter().map(|it| it.pods_per_second));
+    report.note(&tool.to_string(), throughput, "pods/s");
+    let writes = median(rounds.iter().map(|it| it.writes_per_pod));
+    report.note(&format!("{tool}, writes per pod"), writes, "");
+    let worst = rounds.iter().map(|it| it.out_of_turn).max().unwrap_or(0);
+    let goal = match tool {
+        Tool::Sluice => Goal::AtMost(0.0),
+        Tool::Dra | Tool::BareLoop => Goal::None,
+    };
+    let label = format!("{tool}, out of turn, worst round");
+    report.add(&label, worst as f64, "pods", goal);
+    for (index, process) in PROCESSES.into_iter().enumerate() {
+        let cpu = median(rounds.iter().map(|it| it.cpu_per_pod[index]));
+        report.note(&format!("{tool}, CPU, {process}"), cpu, "ms/pod");
+    }
+}
+
 async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<Round> {
-    let limiter = Limiter::create(stage, tool, slots).await?;
+    let mut limiter = Limiter::create(stage, tool, slots).await?;
     let mut bindings = Bindings::watch(stage, &limiter.namespace);
     let before = stage.writes(RESOURCES).await?;
     let names: Vec<String> = (0..pods).map(|number| format!("pod-{number:04}")).collect();
@@ -68,6 +88,7 @@ async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<R
     }
     stage.quiet(RESOURCES).await?;
 
+    let cpu_before = profile::sample(stage, &limiter)?;
     let start = Instant::now();
     limiter.open().await?;
     let mut out_of_turn = 0;
@@ -77,6 +98,8 @@ async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<R
         out_of_turn += usize::from(position > turn + 2 * slots);
     }
     let pods_per_second = rate(pods, start.elapsed());
+    let cpu = profile::sample(stage, &limiter)?;
+    let cpu_per_pod = std::array::from_fn(|it| (cpu[it] - cpu_before[it]) * 1_000.0 / pods as f64);
 
     let writes = stage.quiet(RESOURCES).await? - before;
     limiter.remove().await?;
@@ -84,5 +107,6 @@ async fn round(stage: &Stage, tool: Tool, pods: usize, slots: usize) -> Result<R
         pods_per_second,
         writes_per_pod: writes as f64 / pods as f64,
         out_of_turn,
+        cpu_per_pod,
     })
 }

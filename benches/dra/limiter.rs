@@ -1,4 +1,4 @@
-//! The two contenders behind one interface: a pool of slots in a new namespace, and pods that request them.
+//! The contenders behind one interface: a pool of slots in a new namespace, and pods that request them.
 
 use std::fmt;
 
@@ -9,10 +9,11 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, from_value, json};
 use sluice::api::names;
 use sluice_testenv::kubelet::RUN_FOR;
+use tokio::task::JoinSet;
 
-use super::Result;
 use super::controller::{Controller, binary};
 use super::stage::{LIMIT, Stage, plain_pod};
+use super::{Result, bare_loop};
 
 /// The only user that the admission policies allow to write a limit's status.
 const CONTROLLER_USER: &str = "system:serviceaccount:sluice-system:sluice";
@@ -24,6 +25,8 @@ const RESERVE_AFTER_SECONDS: u32 = 5;
 pub(super) enum Tool {
     Sluice,
     Dra,
+    /// See [`bare_loop`].
+    BareLoop,
 }
 
 impl fmt::Display for Tool {
@@ -31,6 +34,7 @@ impl fmt::Display for Tool {
         formatter.write_str(match self {
             Self::Sluice => "Sluice",
             Self::Dra => "DRA",
+            Self::BareLoop => "bare loop",
         })
     }
 }
@@ -41,34 +45,64 @@ pub(super) struct Limiter<'a> {
     slots: usize,
     /// Also the name of the device class and of the resource slice.
     pub(super) namespace: String,
-    /// `None` for DRA.
-    controller: Option<Controller>,
+    state: State,
+}
+
+enum State {
+    Sluice(Box<Controller>),
+    Dra,
+    BareLoop {
+        /// The pods, in the order of their creation.
+        queue: Vec<String>,
+        task: Option<JoinSet<()>>,
+    },
 }
 
 impl<'a> Limiter<'a> {
     /// Creates a pool whose pods can request one slot or all of them.
     pub(super) async fn create(stage: &'a Stage, tool: Tool, slots: usize) -> Result<Self> {
         let namespace = stage.plane.namespace("pool").await?;
-        let controller = match tool {
-            Tool::Sluice => Some(create_limit(stage, &namespace).await?),
+        let state = match tool {
+            Tool::Sluice => State::Sluice(Box::new(create_limit(stage, &namespace).await?)),
             Tool::Dra => {
                 create_templates(stage, &namespace, slots).await?;
-                None
+                State::Dra
             }
+            Tool::BareLoop => State::BareLoop {
+                queue: Vec::new(),
+                task: None,
+            },
         };
         Ok(Self {
             stage,
             slots,
             namespace,
-            controller,
+            state,
         })
     }
 
-    /// Makes the slots available.
-    pub(super) async fn open(&self) -> Result<()> {
-        if self.controller.is_some() {
-            return self.stage.resize(&self.namespace, self.slots).await;
+    /// Makes the slots available. The bare loop serves only the pods that already exist.
+    pub(super) async fn open(&mut self) -> Result<()> {
+        match &mut self.state {
+            State::Sluice(_) => self.stage.resize(&self.namespace, self.slots).await,
+            State::Dra => self.create_slice().await,
+            State::BareLoop { queue, task } => {
+                let pods = self.stage.pods(&self.namespace);
+                *task = Some(bare_loop::start(pods, std::mem::take(queue), self.slots));
+                Ok(())
+            }
         }
+    }
+
+    /// Returns the CPU time of Sluice's controller, which is zero for the other tools.
+    pub(super) fn controller_cpu_seconds(&self) -> Result<f64> {
+        match &self.state {
+            State::Sluice(controller) => controller.cpu_seconds(),
+            State::Dra | State::BareLoop { .. } => Ok(0.0),
+        }
+    }
+
+    async fn create_slice(&self) -> Result<()> {
         let devices = (0..self.slots).map(|slot| json!({"name": format!("slot-{slot}")}));
         let slice: ResourceSlice = from_value(json!({
             "metadata": {"name": self.namespace},
@@ -83,15 +117,27 @@ impl<'a> Limiter<'a> {
     }
 
     /// Creates a pod that needs `slots` slots and runs for `run_for`, such as `500ms`.
-    pub(super) async fn create_pod(&self, name: &str, slots: usize, run_for: &str) -> Result<()> {
+    pub(super) async fn create_pod(
+        &mut self,
+        name: &str,
+        slots: usize,
+        run_for: &str,
+    ) -> Result<()> {
         let mut pod = plain_pod();
         pod["metadata"] = json!({"name": name, "annotations": {RUN_FOR: run_for}});
         pod["spec"]["restartPolicy"] = "Never".into();
-        if self.controller.is_some() {
-            pod["metadata"]["annotations"][names::SLOTS] = format!("{LIMIT}={slots}").into();
-        } else {
-            let claim = json!({"name": "slots", "resourceClaimTemplateName": template(slots)});
-            pod["spec"]["resourceClaims"] = json!([claim]);
+        match &mut self.state {
+            State::Sluice(_) => {
+                pod["metadata"]["annotations"][names::SLOTS] = format!("{LIMIT}={slots}").into();
+            }
+            State::Dra => {
+                let claim = json!({"name": "slots", "resourceClaimTemplateName": template(slots)});
+                pod["spec"]["resourceClaims"] = json!([claim]);
+            }
+            State::BareLoop { queue, .. } => {
+                pod["spec"]["schedulingGates"] = json!([{"name": bare_loop::GATE}]);
+                queue.push(name.to_owned());
+            }
         }
         let pod: Pod = from_value(pod)?;
         let pods = self.stage.pods(&self.namespace);
@@ -106,9 +152,10 @@ impl<'a> Limiter<'a> {
             DeleteParams::default().grace_period(0),
         );
         pods.delete_collection(&now, &ListParams::default()).await?;
-        match self.controller {
-            Some(controller) => controller.kill().await,
-            None => {
+        match self.state {
+            State::Sluice(controller) => controller.kill().await,
+            State::BareLoop { .. } => Ok(()),
+            State::Dra => {
                 let slices = Api::<ResourceSlice>::all(self.stage.client.clone());
                 slices.delete(&self.namespace, &now).await?;
                 Ok(())

@@ -2,15 +2,17 @@
 //!
 //! Both run on one control plane with the real scheduler and controller manager, three fake nodes, and Sluice's admission
 //! policies. The comparison runs twice: with Kubernetes' default client rate limits for these two components, and with
-//! limits that never throttle them.
+//! limits that never throttle them. A bare loop that only removes gates shows what the control plane allows.
 
 mod backlog;
+mod bare_loop;
 #[path = "../gates/controller.rs"]
 #[allow(dead_code)]
 mod controller;
 mod limiter;
 #[path = "../gates/policies.rs"]
 mod policies;
+mod profile;
 mod progress;
 #[path = "../report/mod.rs"]
 #[allow(dead_code)]
@@ -46,7 +48,7 @@ async fn run() -> Result<()> {
     let policies = policies::render().await?;
     let mut report = Report::default();
     let (stage, nodes) = start(Options::default(), &policies).await?;
-    backlog::compare(&stage, "raised rates", 3, Goal::AtLeast(2.0), &mut report).await?;
+    backlog::compare(&stage, "raised rates", 5, Goal::AtLeast(2.0), &mut report).await?;
     starvation::compare(&stage, "raised rates", &mut report).await?;
     drop((nodes, stage));
     // One round is enough here, because the rate limits determine DRA's throughput.

@@ -20,11 +20,11 @@ const LARGE: &str = "large";
 /// Reports how long the large pod waits with each tool, and how many pods overtake it.
 pub(super) async fn compare(stage: &Stage, rates: &str, report: &mut Report) -> Result<()> {
     for tool in [Tool::Sluice, Tool::Dra] {
-        let limiter = Limiter::create(stage, tool, SLOTS).await?;
+        let mut limiter = Limiter::create(stage, tool, SLOTS).await?;
         let mut bindings = Bindings::watch(stage, &limiter.namespace);
         limiter.open().await?;
         for number in 0..SLOTS {
-            create_small(&limiter, number).await?;
+            create_small(&mut limiter, number).await?;
         }
         for _ in 0..SLOTS {
             bindings.next().await?;
@@ -32,12 +32,12 @@ pub(super) async fn compare(stage: &Stage, rates: &str, report: &mut Report) -> 
         limiter.create_pod(LARGE, SLOTS, "0s").await?;
         let start = Instant::now();
         for number in SLOTS..SLOTS + BACKLOG {
-            create_small(&limiter, number).await?;
+            create_small(&mut limiter, number).await?;
         }
         let mut overtaken_by = 0;
         let mut outcome = "started after";
         while bindings.next().await? != LARGE {
-            create_small(&limiter, SLOTS + BACKLOG + overtaken_by).await?;
+            create_small(&mut limiter, SLOTS + BACKLOG + overtaken_by).await?;
             overtaken_by += 1;
             if start.elapsed() > TIMEOUT {
                 outcome = "NOT started after";
@@ -52,7 +52,7 @@ pub(super) async fn compare(stage: &Stage, rates: &str, report: &mut Report) -> 
     Ok(())
 }
 
-async fn create_small(limiter: &Limiter<'_>, number: usize) -> Result<()> {
+async fn create_small(limiter: &mut Limiter<'_>, number: usize) -> Result<()> {
     let run_for = RUN_TIMES[number % RUN_TIMES.len()];
     let name = format!("small-{number:04}");
     limiter.create_pod(&name, 1, run_for).await
