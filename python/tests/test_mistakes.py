@@ -6,8 +6,10 @@ import asyncio
 import contextvars
 import pickle
 import queue
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -99,3 +101,22 @@ def test_a_wait_is_reported_in_the_context_of_its_caller(stage: Stage, client: s
         waiting.result(SOON)
     assert context == "second"
     assert r"1 of 1 slots are held by first\nrun" in why
+
+
+def test_many_waits_share_one_thread_and_survive_a_failing_report(
+    stage: Stage, client: sluice.Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    stage.create({"db": 1})
+    threads = queue.Queue[threading.Thread]()
+
+    def fail(why: str) -> None:
+        raise RuntimeError(why)
+
+    with sluice.concurrency("db"), ExitStack() as waits:
+        waits.enter_context(reporting(["db"], fail))
+        for _ in range(20):
+            waits.enter_context(reporting(["db"], lambda _: threads.put(threading.current_thread())))
+        (thread,) = {threads.get(timeout=SOON) for _ in range(20)}
+    thread.join(SOON)
+    assert not thread.is_alive()
+    assert "failed to report why the request for ['db'] is waiting" in caplog.text
