@@ -1,42 +1,49 @@
 //! Tests `sluice hold` with lost responses, a local clock that differs from the server's, and CRDs
 //! that predate holds.
 
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Stdio;
+
 use jiff::SignedDuration;
 use serde_json::json;
 
 use super::hold::{ends_in_hours, expect, outcome};
 use super::http_proxy::HttpProxy;
+use super::run::send;
+use crate::support::tools::Process;
 use crate::support::{World, dry_run};
 
 #[tokio::test]
 async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
     let world = World::with_limit("cli-hold-lost", "staging", 2).await;
     let proxy = HttpProxy::start(&world);
-    let hold = async |line: &str, lose: &[&'static str], code| {
+    let hold = async |line: &str, lose: &[&'static str]| {
         proxy.faults().lose = lose.to_vec();
         let (found, stderr) = outcome(proxy.sluice(&world, &format!("hold {line}"))).await;
-        assert_eq!(found, Some(code), "{line}: {stderr}");
+        assert_eq!(found, Some(0), "{line}: {stderr}");
         assert_eq!(proxy.faults().lose, [""; 0], "{line}");
     };
-    hold("staging --for 1h", &["POST", "PATCH"], 0).await;
+    hold("staging --for 1h", &["POST", "PATCH"]).await;
     let [claim] = world.all_claims().await.try_into().unwrap();
     let name = claim.metadata.name.unwrap();
     ends_in_hours(&world, &name, 1).await;
-    hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"], 0).await;
+    hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"]).await;
     ends_in_hours(&world, &name, 2).await;
 
-    // The release after the timeout loses its response too.
-    hold(
-        "staging=2 --for 1h --timeout 3s --id late",
-        &["POST", "PATCH"],
-        124,
-    )
-    .await;
+    // The release of a cancelled wait loses its response too. A signal cancels it, because a
+    // timeout could elapse before the claim exists.
+    proxy.faults().lose = vec!["POST", "PATCH"];
+    let mut command = proxy.sluice(&world, "hold staging=2 --for 1h --id late");
+    let mut process = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
+    world.waiting("staging", 1).await;
+    send("-TERM", process.child().id());
+    assert_eq!(process.child().wait().unwrap().signal(), Some(15));
+    assert_eq!(proxy.faults().lose, [""; 0]);
     world.claim_gone("late").await;
 
     // To the command, the server's clock is three hours ahead of its own.
     proxy.faults().clock_offset = SignedDuration::from_hours(3);
-    hold("staging --for 1h --id ahead", &[], 0).await;
+    hold("staging --for 1h --id ahead", &[]).await;
     ends_in_hours(&world, "ahead", 4).await;
     world.finish().await;
 }
