@@ -116,7 +116,7 @@ def main(directory: Path, image: Path, wheel: Path) -> None:
         add_busybox(root)
         pack(root, "localhost/pause:1", directory / "pause.tar", ("/bin/sleep", "2147483647"))
         pack(root, BUSYBOX, directory / "busybox.tar")
-        shutil.copy(directory / "sluice", root / "bin/sluice")
+        copy(root, directory / "sluice", Path("/bin/sluice"))
         add_python(root, wheel)
         pack(root, TOOLS, directory / "tools.tar")
 
