@@ -7,8 +7,9 @@ use std::ops::Deref;
 use std::str::FromStr;
 
 use k8s_openapi::api::core::v1::Namespace as NamespaceObject;
-use kube::{Api, Client, Error};
+use kube::{Api, Client};
 
+use crate::cli::api_error::is_forbidden;
 use crate::cli::error::{CliError, failed};
 
 /// The maximum length of a namespace, a label value, or a label name without its prefix.
@@ -109,7 +110,7 @@ pub(in crate::cli) async fn namespaces_exist(
                     "namespace {name} does not exist, so nothing was changed; run `kubectl get namespaces` to list them"
                 )));
             }
-            Err(Error::Api(status)) if status.code == 403 => {}
+            Err(error) if is_forbidden(&error) => {}
             Err(source) => return Err(failed(format!("failed to read namespace {name}"), source)),
         }
     }
