@@ -30,8 +30,22 @@ async fn lost_responses_neither_fail_nor_duplicate_a_hold() {
     hold(&format!("claim/{name} --for 2h"), &["GET", "PATCH"]).await;
     ends_in_hours(&world, &name, 2).await;
 
-    // The release of a cancelled wait loses its response too. A signal cancels it, because a
-    // timeout could elapse before the claim exists.
+    // The release after a timeout loses its response too. If the timeout elapses before the claim
+    // exists, there is nothing to release, so the command is repeated with a longer one.
+    proxy.faults().lose = vec!["POST", "PATCH"];
+    for seconds in [3, 10, 30] {
+        let line = format!("hold staging=2 --for 1h --timeout {seconds}s --id timed-out");
+        let (found, stderr) = outcome(proxy.sluice(&world, &line)).await;
+        assert_eq!(found, Some(124), "{line}: {stderr}");
+        if proxy.faults().lose.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(proxy.faults().lose, [""; 0]);
+    world.claim_gone("timed-out").await;
+    world.waiting("staging", 0).await;
+
+    // So does the release after a signal.
     proxy.faults().lose = vec!["POST", "PATCH"];
     let mut command = proxy.sluice(&world, "hold staging=2 --for 1h --id late");
     let mut process = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
